@@ -10,6 +10,8 @@ use std::time::Duration;
 const CHECKPOINT_ACK_MARGIN: Duration = Duration::from_millis(10);
 /// The minimum time that a SIP message waits for the standby to confirm the call's checkpoint before it is sent anyway.
 const MIN_CHECKPOINT_ACK_TIMEOUT: Duration = Duration::from_millis(20);
+/// The maximum. Packet loss inflates the measured round trip, and after 500 ms a party retransmits (RFC 3261 §17.1.1.1).
+const MAX_CHECKPOINT_ACK_TIMEOUT: Duration = Duration::from_millis(400);
 /// The number of other nodes that this node's site must have before calls get a second replica within the site. The
 /// site can then lose one node and keep operating.
 const SECOND_REPLICA_MIN_SITE_PEERS: usize = 2;
@@ -38,10 +40,7 @@ pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> StandbysByShar
     let up: BTreeMap<NodeId, (Duration, bool)> = peers
         .iter()
         .filter(|peer| peer.is_up() && peer.linked)
-        .map(|peer| {
-            let timeout = (peer.rtt.unwrap_or_default() + CHECKPOINT_ACK_MARGIN).max(MIN_CHECKPOINT_ACK_TIMEOUT);
-            (peer.id, (timeout, peer.protocol >= ACK_UPDATE_PROTOCOL))
-        })
+        .map(|peer| (peer.id, (ack_timeout(peer.rtt), peer.protocol >= ACK_UPDATE_PROTOCOL)))
         .collect();
     let elsewhere = |node: &NodeId| replicated.member(*node).map(|member| &member.site) != own;
     let mates: Vec<NodeId> = replicated
@@ -63,6 +62,12 @@ pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> StandbysByShar
         .collect()
 }
 
+/// How long a SIP message waits for a standby with this round trip.
+fn ack_timeout(round_trip: Option<Duration>) -> Duration {
+    let expected = round_trip.unwrap_or_default() + CHECKPOINT_ACK_MARGIN;
+    expected.clamp(MIN_CHECKPOINT_ACK_TIMEOUT, MAX_CHECKPOINT_ACK_TIMEOUT)
+}
+
 /// The second standby for a shard, among this site's other nodes. `None` in a site of fewer than three.
 fn second(mates: &[NodeId], shard: u16, fit: impl Fn(NodeId) -> bool) -> Option<NodeId> {
     if mates.len() < SECOND_REPLICA_MIN_SITE_PEERS {
@@ -70,4 +75,15 @@ fn second(mates: &[NodeId], shard: u16, fit: impl Fn(NodeId) -> bool) -> Option<
     }
     let first = usize::from(shard) % mates.len();
     mates.iter().cycle().skip(first).take(mates.len()).copied().find(|mate| fit(*mate))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lossy_link_to_the_standby_delays_an_answer_by_less_than_a_retransmission() {
+        assert_eq!(ack_timeout(Some(Duration::from_millis(150))), Duration::from_millis(160));
+        assert!(ack_timeout(Some(Duration::from_secs(2))) < Duration::from_millis(500));
+    }
 }
