@@ -375,6 +375,12 @@ impl Handle {
         (self.shared.options.queue + CUSTOMER_CHANGE_QUEUE_CAPACITY).saturating_sub(self.shared.queue.free())
     }
 
+    /// Whether rows of an import or another large change are being replicated.
+    #[must_use]
+    pub fn has_open_import(&self) -> bool {
+        !self.shared.core.replica.summary().imports.is_empty()
+    }
+
     /// Reserves a slot in this node's queue of proposed changes, and sends the request to the leader.
     async fn ask(&self, ask: LeaderOp) -> RequestResult {
         let place = self.place()?;

@@ -35,7 +35,7 @@ pub(super) async fn measure_periodically(core: &SharedState, node: NodeId) -> In
             last_shortfall = None;
             pause = MEASUREMENT_INTERVAL;
         } else {
-            // An import may have used the link during one measurement.
+            // A snapshot may have used the link during one measurement.
             if let Some(earlier) = last_shortfall {
                 meter.set_low_bandwidth(Some(earlier.max(bits_per_second)));
             }
@@ -45,13 +45,17 @@ pub(super) async fn measure_periodically(core: &SharedState, node: NodeId) -> In
     }
 }
 
-/// The best throughput of the bursts, in bits per second; `None` if the node does not answer.
+/// The best throughput of the bursts, in bits per second; `None` if the node does not answer, or an import is using the
+/// link.
 async fn measure(core: &SharedState, node: NodeId) -> Option<u64> {
     // The links of a node may share its uplink.
     let _turn = core.bandwidth_measurement.lock().await;
     let round_trip = time_request(core, node, 0).await?.min(time_request(core, node, 0).await?);
     let mut best = 0;
     for _ in 0..MAX_BURSTS {
+        if core.tables.has_open_import() {
+            return None;
+        }
         let transfer = time_request(core, node, BURST_BYTES).await?.saturating_sub(round_trip);
         let bits_per_second = 8 * BURST_BYTES as u128 * 1_000_000 / transfer.as_micros().max(1);
         best = best.max(u64::try_from(bits_per_second).unwrap_or(u64::MAX));
