@@ -125,6 +125,12 @@ impl Ledger {
         self.count(&counter("stage", cluster)) >= stage as u64
     }
 
+    /// Whether a [`RecoveryStep::Days`] with this `cluster` was applied.
+    #[must_use]
+    pub fn has_restored_days(&self, cluster: &str) -> bool {
+        self.count(&counter("days", cluster)) > 0
+    }
+
     /// Whether no number may be issued, because the lost cluster may have issued it after its backup.
     #[must_use]
     pub fn holds_invoices(&self) -> bool {

@@ -4,7 +4,7 @@ use crate::commands::entries::stored_entries;
 use crate::size::portions;
 use crate::{SideHandle, TableStoreError};
 use ledger::credit::Money;
-use ledger::{BillingRecord, Change, DayCharge, FeeAndBundleBackup, Payment, RecoveryStep};
+use ledger::{BillingRecord, Change, DayCharge, FeeAndBundleBackup, Ledger, Payment, RecoveryStep};
 use schema::{Billing, Name};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -12,7 +12,9 @@ use std::collections::BTreeMap;
 /// The most bytes of JSON in one log entry of a restore. Urgent entries wait behind it.
 const PAYMENT_RESTORE_BATCH_BYTES: usize = 64 << 10;
 /// The same for recent charges. The ledger remembers their parts by number, so this must never change.
-const RECENT_CHARGES_PART_BYTES: usize = 1 << 20;
+const RECENT_CHARGES_PART_BYTES: usize = 64 << 10;
+/// The size of those parts in Tandem 1.0.
+const LEGACY_RECENT_CHARGES_PART_BYTES: usize = 1 << 20;
 
 /// The ledger as stored in a backup: enough to restore balances and payment references in another cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -98,11 +100,20 @@ impl LedgerBackup {
         plans.chain(payments.into_iter().map(Change::Restore)).chain(billing).collect()
     }
 
-    /// The steps that restore `recent` from the backup of `cluster`.
+    /// The steps that restore `recent` from the backup of `cluster` into `ledger`.
+    ///
+    /// A restore may be repeated on another release, whose parts have another size. So each size has its own series of
+    /// numbers, a restore continues the series that was begun, and the small parts also use up the other series.
     #[must_use]
-    pub fn days_from(&self, cluster: &str) -> Vec<RecoveryStep> {
-        let parts = (0..).zip(portions(self.recent.clone(), RECENT_CHARGES_PART_BYTES));
-        parts.map(|(part, charges)| RecoveryStep::Days { cluster: cluster.to_owned(), part, charges }).collect()
+    pub fn days_from(&self, cluster: &str, ledger: &Ledger) -> Vec<RecoveryStep> {
+        let series = format!("{cluster}/64k");
+        let legacy_parts = portions(self.recent.clone(), LEGACY_RECENT_CHARGES_PART_BYTES);
+        if ledger.has_restored_days(cluster) && !ledger.has_restored_days(&series) {
+            return number_parts(cluster, legacy_parts);
+        }
+        let mut steps = number_parts(&series, portions(self.recent.clone(), RECENT_CHARGES_PART_BYTES));
+        steps.extend(number_parts(cluster, vec![Vec::new(); legacy_parts.len()]));
+        steps
     }
 
     /// Lists the payments that restore this backup's balances: the original payments, plus one correction per account
@@ -125,6 +136,11 @@ impl LedgerBackup {
         });
         corrections.filter(|payment| payment.amount != Money::ZERO).chain(self.payments.iter().cloned()).collect()
     }
+}
+
+fn number_parts(series: &str, parts: Vec<Vec<DayCharge>>) -> Vec<RecoveryStep> {
+    let step = |(part, charges)| RecoveryStep::Days { cluster: series.to_owned(), part, charges };
+    (0..).zip(parts).map(step).collect()
 }
 
 impl SideHandle {
@@ -157,5 +173,42 @@ impl SideHandle {
             logs: ledger.logs(),
             availability,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::ApplyContext;
+    use ledger::credit::Day;
+
+    const DAY: Day = Day(20_000);
+    const CLUSTER: &str = "lost";
+
+    fn apply_steps(ledger: &mut Ledger, steps: &[RecoveryStep]) {
+        let context = ApplyContext { tables: &Default::default(), cluster: &Default::default() };
+        for step in steps {
+            ledger.apply(&Change::Recover(step.clone()), context, &[]);
+        }
+    }
+
+    #[test]
+    fn recent_charges_are_restored_once_in_small_entries_whichever_release_began() {
+        let charge = |number: u32| (Name::from(format!("{number:0>200}")), DAY, Money(9));
+        let backup = LedgerBackup { recent: (0..6_000).map(charge).collect(), ..LedgerBackup::default() };
+        let legacy_steps = number_parts(CLUSTER, portions(backup.recent.clone(), LEGACY_RECENT_CHARGES_PART_BYTES));
+        let steps = backup.days_from(CLUSTER, &Ledger::default());
+        assert!(steps.iter().all(|step| crate::size::length(step) < 65 << 10));
+
+        for interrupted in [&legacy_steps[..1], &legacy_steps, &steps[..3], &steps[..steps.len() - 1]] {
+            let mut ledger = Ledger::default();
+            apply_steps(&mut ledger, interrupted);
+            let repeated = backup.days_from(CLUSTER, &ledger);
+            apply_steps(&mut ledger, &repeated);
+            apply_steps(&mut ledger, &legacy_steps);
+            for (account, _, amount) in &backup.recent {
+                assert_eq!(ledger.books().book(account).unwrap().charged_on(DAY), *amount);
+            }
+        }
     }
 }

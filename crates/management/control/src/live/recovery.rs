@@ -57,7 +57,8 @@ pub(super) async fn begin(
         let begin =
             RecoveryStep::Begin { cluster: head.cluster.clone(), made, has_invoicing, restored_until: BTreeMap::new() };
         tables.submit(Change::Recover(begin)).await?;
-        for step in head.ledger.days_from(&head.cluster) {
+        let steps = head.ledger.days_from(&head.cluster, &tables.ledger());
+        for step in steps {
             tables.submit(Change::Recover(step)).await?;
         }
         if let Err(why) = charge_late_calls(control, &backup, made).await {
