@@ -12,7 +12,10 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 #[derive(Clone, Default)]
-struct Network(Arc<Mutex<BTreeMap<u64, (ClusterMember, History)>>>, Arc<Mutex<Option<Wall>>>);
+struct Network {
+    nodes: Arc<Mutex<BTreeMap<u64, (ClusterMember, History)>>>,
+    last_resolution: Arc<Mutex<Option<Wall>>>,
+}
 
 struct View(u64, Network, Option<u32>);
 
@@ -22,7 +25,7 @@ impl ClusterAccess for View {
     }
 
     fn members(&self) -> Vec<ClusterMember> {
-        self.1.0.lock().values().map(|(member, _)| member.clone()).collect()
+        self.1.nodes.lock().values().map(|(member, _)| member.clone()).collect()
     }
 
     fn now(&self) -> Wall {
@@ -35,11 +38,11 @@ impl ClusterAccess for View {
     }
 
     fn last_resolution(&self) -> Option<Wall> {
-        *self.1.1.lock()
+        *self.1.last_resolution.lock()
     }
 
     fn ask(&self, node: u64, request: AccessHistoryRequest, _: Duration) -> Result<AccessHistoryReply, String> {
-        let (member, history) = self.1.0.lock()[&node].clone();
+        let (member, history) = self.1.nodes.lock()[&node].clone();
         assert!(member.has_history && !member.is_down);
         Ok(history.answer(request))
     }
@@ -50,7 +53,7 @@ impl ClusterAccess for View {
     }
 
     fn ask_legacy(&self, node: u64, request: String, _: Duration) -> Result<String, String> {
-        let (member, history) = self.1.0.lock()[&node].clone();
+        let (member, history) = self.1.nodes.lock()[&node].clone();
         assert!(member.has_history && !member.is_down);
         let reply = history.answer_legacy(&request);
         assert!(request.len().max(reply.len()) < 600_000);
@@ -80,22 +83,22 @@ impl Lab {
         let options = Options { folder, memory, is_on };
         let member = ClusterMember { id, site: site.to_owned(), has_history: true, is_down: false };
         self.network
-            .0
+            .nodes
             .lock()
             .insert(id, (member, History::new(options, Box::new(View(id, self.network.clone(), self.keep_days)))));
     }
 
     fn node(&self, id: u64) -> History {
-        self.network.0.lock()[&id].1.clone()
+        self.network.nodes.lock()[&id].1.clone()
     }
 
     fn change(&self, id: u64, change: impl FnOnce(&mut ClusterMember)) {
-        change(&mut self.network.0.lock().get_mut(&id).unwrap().0);
+        change(&mut self.network.nodes.lock().get_mut(&id).unwrap().0);
     }
 
     /// Runs the background work of all running nodes, whose logs are delivered up to this hour.
     fn settle(&self, hour: u64) {
-        let nodes: Vec<_> = self.network.0.lock().values().cloned().collect();
+        let nodes: Vec<_> = self.network.nodes.lock().values().cloned().collect();
         let files = CsvFiles {
             node: "fra-1".to_owned(),
             merge: Box::new(|rows| panic!("an archive is charged: {rows:?}")),
@@ -113,7 +116,7 @@ impl Lab {
 
     /// How many rows each node has in its own database.
     fn stored(&self) -> Vec<u64> {
-        let nodes: Vec<_> = self.network.0.lock().values().cloned().collect();
+        let nodes: Vec<_> = self.network.nodes.lock().values().cloned().collect();
         let count = |node: &History| {
             let status: serde_json::Value = serde_json::from_str(&node.answer_legacy("\"status\"")).unwrap();
             status["status"]["days"].as_array().into_iter().flatten().map(|day| day["rows"].as_u64().unwrap()).sum()
@@ -128,7 +131,7 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        self.network.0.lock().clear();
+        self.network.nodes.lock().clear();
     }
 }
 
@@ -144,7 +147,7 @@ fn history_survives_the_loss_of_one_holder_after_the_other() {
     for (lost, stored) in [(1, &[1_500, 1_500, 0][..]), (3, &[1_500, 1_500])] {
         lab.change(lost, |member| member.is_down = true);
         assert!(lab.found(2) == expected, "while the node is down");
-        lab.network.0.lock().remove(&lost);
+        lab.network.nodes.lock().remove(&lost);
         assert!(lab.found(2) == expected && lab.found(4) == expected, "before its successor has caught up");
         lab.settle(30);
         assert_eq!(lab.stored(), stored);
@@ -153,7 +156,8 @@ fn history_survives_the_loss_of_one_holder_after_the_other() {
 
 #[test]
 fn rows_of_a_reverted_holder_that_worked_alone_are_copied_after_the_resolution() {
-    let (lab, rows) = (Lab::new(&["fra", "lon"], None), rows(45, 1));
+    let lab = Lab::new(&["fra", "lon"], None);
+    let rows = rows(45, 1);
     let store = MemoryStore::default();
     lab.join_with_store(1, "fra", true, Some(store.clone()));
     lab.node(1).write(&rows[..10]).unwrap();
@@ -169,7 +173,7 @@ fn rows_of_a_reverted_holder_that_worked_alone_are_copied_after_the_resolution()
     lab.change(2, |member| member.is_down = false);
     lab.settle(2);
     assert_eq!(lab.stored(), [45, 35], "ten new rows are at positions that count as copied");
-    *lab.network.1.lock() = Some(after_hours(3));
+    *lab.network.last_resolution.lock() = Some(after_hours(3));
     lab.settle(3);
     assert_eq!(lab.stored(), [45, 45]);
 }
@@ -264,14 +268,14 @@ fn csv_files_of_earlier_releases_are_loaded_once_and_old_days_expire() {
     write("b.part", "id,ended\nunfinished,2026-03-03T00:00:00.000Z\n");
     lab.settle(1);
     write("fra-1-29990101T000000Z-1.csv", "id,ended\nnew,2026-03-03T00:00:00.000Z\n");
-    lab.network.0.lock().clear();
+    lab.network.nodes.lock().clear();
     lab.join(1, "fra", true);
     lab.settle(1);
     let found = lab.found(1);
     assert_eq!((found.len(), found[0].id(), found[0].get(Column::CallerIn)), (1, "kept", "%3D1"));
     assert_eq!(lab.node(1).write(&[Cdr::default(), super::row(1, START_MS)]).unwrap().len(), 1);
 
-    lab.network.0.lock().clear();
+    lab.network.nodes.lock().clear();
     let mut lab = lab;
     lab.keep_days = Some(2);
     lab.join(1, "fra", true);
@@ -303,7 +307,7 @@ fn rows_count_as_copied_only_when_the_new_holder_has_them() {
     let extent = lab.node(2).extent().unwrap();
     let copied = |id| crate::NodeRowCounts::copied(lab.node(id).answer(extent.request()));
     assert_eq!((extent.rows(), copied(1), copied(3)), (20, Some(20), Some(0)));
-    lab.network.0.lock().remove(&1);
+    lab.network.nodes.lock().remove(&1);
     lab.settle(30);
     assert_eq!((copied(3), lab.node(3).first_loss(Wall(0)..after_hours(100))), (Some(20), None));
 }
@@ -313,7 +317,7 @@ fn loss_of_both_holders_is_reported_until_the_rows_are_restored() {
     let (lab, rows) = (Lab::new(&["fra", "ams", "lon"], None), rows(20, 30));
     lab.node(1).write(&rows).unwrap();
     lab.settle(30);
-    lab.network.0.lock().retain(|id, _| *id == 3);
+    lab.network.nodes.lock().retain(|id, _| *id == 3);
     [(5, "fra"), (6, "ams")].into_iter().for_each(|(id, site)| lab.join(id, site, true));
     lab.settle(31);
     let losses = |since| [3, 5, 6].map(|id| lab.node(id).first_loss(after_hours(since)..after_hours(100)));
@@ -336,7 +340,7 @@ fn later_calls_do_not_hide_a_loss_from_the_current_day() {
     lab.settle(100);
     assert_eq!(lab.node(3).first_loss(today.clone()), None, "the holders may return");
     // The survivor restarts too.
-    lab.network.0.lock().clear();
+    lab.network.nodes.lock().clear();
     [(3, "lon"), (5, "fra"), (6, "ams")].into_iter().for_each(|(id, site)| lab.join(id, site, true));
     lab.settle(100);
     let losses = || [3, 5, 6].map(|id| lab.node(id).first_loss(today.clone()));
