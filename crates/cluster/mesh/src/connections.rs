@@ -247,6 +247,11 @@ impl Connections {
         self.connections.lock().retain(|(to, _, traffic), _| *to != node || *traffic == TrafficClass::Urgent);
     }
 
+    /// Makes all further requests to a node use new connections.
+    pub(crate) fn reset_all(&self, node: NodeId) {
+        self.connections.lock().retain(|(to, _, _), _| *to != node);
+    }
+
     /// The measurements of the link to a node.
     pub(crate) fn meter(&self, node: NodeId) -> Arc<LinkMeter> {
         Arc::clone(self.meters.lock().entry(node).or_default())

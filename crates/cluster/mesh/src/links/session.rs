@@ -22,11 +22,13 @@ use tonic::{Code, Status, Streaming};
 
 /// The timeout for the hello and for opening a stream.
 const LINK_OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+const NO_ANSWER: &str = "it does not answer";
 
 /// Keeps the link up until stopped.
 pub(crate) async fn run(core: Arc<SharedState>, link: Arc<PeerLink>) -> String {
     let mut backoff = RECONNECT_BACKOFF.with_jitter(core.options.seed ^ link.node.rotate_left(32));
     let mut me = core.connections.watch_me();
+    let mut has_used_connection = false;
     loop {
         // Wait until this node has an incarnation.
         if me.wait_for(|me| me.incarnation > 0).await.is_err() {
@@ -40,6 +42,11 @@ pub(crate) async fn run(core: Arc<SharedState>, link: Arc<PeerLink>) -> String {
         };
         if link.close() {
             backoff.reset();
+            has_used_connection = true;
+        } else if has_used_connection && ended == NO_ANSWER {
+            // After an outage, TCP retransmits only every few seconds. A new connection that is slow is left to finish.
+            core.connections.reset_all(link.node);
+            has_used_connection = false;
         }
         tracing::debug!(node = link.node, reason = %ended, "cluster: the link to a node is down");
         tokio::select! {
@@ -145,7 +152,7 @@ async fn in_time<T>(
     match tokio::time::timeout(LINK_OPEN_TIMEOUT, asked).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => Err(connection.explain(&status)),
-        Err(_) => Err("it does not answer".to_owned()),
+        Err(_) => Err(NO_ANSWER.to_owned()),
     }
 }
 
