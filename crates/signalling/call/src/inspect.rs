@@ -84,6 +84,12 @@ impl Call {
         self.core.resources.is_anchored()
     }
 
+    /// Whether the relay only forwards the parties' packets, and so sends nothing once they have moved.
+    #[must_use]
+    pub const fn is_plainly_relayed(&self) -> bool {
+        self.is_relayed() && self.core.media.services.is_none()
+    }
+
     /// When the leg of the call's final CDR row was answered.
     #[must_use]
     pub fn answered_at(&self) -> Option<Instant> {

@@ -14,6 +14,7 @@ use ownership::{Action, Input, Permission, State};
 use primitives::clock::{Instant, Now};
 use ractor::RpcReplyPort;
 use sip::{Flow, Message};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long after a handover this node keeps relaying the call's media, at least, while its parties switch over.
@@ -217,11 +218,26 @@ impl CallTurn<'_> {
                 self.here.effects.trunks.count(event);
             }
         }
+        self.relay_until_parties_have_moved();
         self.abandon();
         self.here.contexts.with(|cx| self.call.give_up(cx, now));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
         let teardowns = unsent.into_iter().filter_map(StoredTeardown::of).collect();
         self.here.takeover.store_teardowns(self.id, self.call.takeovers(), teardowns);
+    }
+
+    /// Lets the relay session outlive the call, because a slow party follows the new owner only seconds later.
+    fn relay_until_parties_have_moved(&self) {
+        if !self.call.is_plainly_relayed() || !self.call.is_answered() {
+            return;
+        }
+        self.stop_media_services();
+        let Some(session) = self.slot.take_media() else { return };
+        let effects = Arc::clone(&self.here.effects);
+        supervise::spawn(async move {
+            tokio::time::sleep(HANDOVER_MEDIA_OVERLAP).await;
+            effects.media.relay.release(session);
+        });
     }
 
     /// Notifies the other nodes if a party has hung up here, because a node that took the call over cannot know that.
