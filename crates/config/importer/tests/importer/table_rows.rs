@@ -85,3 +85,13 @@ fn a_deeply_nested_cell_is_an_error_of_its_line() {
     let errors = read(&tables_of(TOML), Kind::Route, &file).map(drop).expect_err("too deep");
     assert!(errors.starts_with("f.csv:2") && errors.contains("nested too deeply"), "{errors}");
 }
+
+#[test]
+fn a_prepaid_account_gets_its_opening_balance_at_the_cut_over() {
+    let mut tables = Tables::default();
+    for file in ["name,currency,billing\nacme,USD,prepaid\n", "name,balance\nacme,25.50\n"] {
+        let list = read(&tables, Kind::Account, file).expect(file);
+        tables.apply(list.as_change()).expect("applies");
+    }
+    assert_eq!(tables.accounts()["acme"].balance, "25.5".parse().ok());
+}

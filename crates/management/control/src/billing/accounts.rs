@@ -225,7 +225,9 @@ impl BalanceAdvice {
             if is_unfunded(account, ledger) {
                 advice.warnings.push(format!(
                     "account {}: it is prepaid but has no balance, so its credit is unlimited until its first payment; \
-                     set `balance = \"0\"`",
+                     give it an opening `balance` before its first call. That is posted only once, so if the customer \
+                     moves from another switch, wait for the cut-over and import its balance from there. A new \
+                     customer starts with 0",
                     account.name
                 ));
             }
