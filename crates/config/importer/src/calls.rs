@@ -1,6 +1,8 @@
 //! Reads a partner's CDR file, for reconciliation with our own CDRs, or that of another switch.
 
+mod layouts;
 mod parties;
+mod requests;
 
 pub use parties::CallParties;
 
@@ -15,10 +17,12 @@ use super::sheet::{ImportFormat, SheetReader, reader};
 use super::spelling::words;
 use super::values::{CellResult, problem, whole};
 use crate::DateOrder;
+use layouts::{CdrLayout, channel_peer};
 use primitives::clock::Wall;
+use requests::{AccountedRequests, RequestKind};
 use rust_decimal::Decimal;
 use rust_decimal::prelude::ToPrimitive as _;
-use schema::import_options::{DecimalSign, ImportOptions};
+use schema::import_options::{DecimalSign, EMPTY_CELL_MARKER, ImportOptions};
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -126,6 +130,13 @@ struct CdrFileFormat {
     amount_unit: PriceUnit,
     cost_unit: PriceUnit,
     is_of_switch: bool,
+    known_layout: Option<CdrLayout>,
+    /// Set if the file has a line per SIP request.
+    requests: Option<AccountedRequests>,
+    /// The column of the calling number, which many switches write more than once.
+    caller_place: Option<usize>,
+    /// The number of calls to a name, such as Asterisk's extension `s`.
+    calls_to_names: usize,
     names: parties::NameInterner,
     /// Whether a number has a decimal comma, and the first line with one such as `1.234`, which is then ambiguous.
     has_decimal_comma: bool,
@@ -140,6 +151,32 @@ impl CdrFileFormat {
         self.list
     }
 
+    /// Reads a line, which is a call unless the file has a line per SIP request.
+    fn line(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReportedError> {
+        match self.requests.as_ref().map(|requests| requests.kind(cells)) {
+            None | Some(RequestKind::AnsweredInvite) => self.call(cells, errors)?,
+            Some(RequestKind::FailedInvite) => self.list.unanswered += 1,
+            Some(RequestKind::Bye) => {
+                let (time, stamp) =
+                    cells.need(self.time, errors, |text| self.time(cells.text(CDR_DATE_FIELD), text))?;
+                if self.is_of_switch {
+                    self.list.parties.push(CallParties::default());
+                }
+                self.add_call(PartnerCall { line: cells.line(), time, ..PartnerCall::default() }, stamp, cells);
+            }
+            Some(RequestKind::Other) => {}
+        }
+        Ok(())
+    }
+
+    fn add_call(&mut self, call: PartnerCall, stamp: Option<CellDateTime>, cells: &RecordCells<'_>) {
+        self.list.calls.push(call);
+        self.stamps.push(stamp);
+        if let Some(requests) = &mut self.requests {
+            requests.add(cells);
+        }
+    }
+
     fn call(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReportedError> {
         let duration_ms = cells.get(self.duration, errors, |text| self.duration_ms(text))?.unwrap_or(0);
         let amount = cells.get(CDR_AMOUNT_FIELD, errors, |text| self.amount(CDR_AMOUNT_FIELD, text))?.unwrap_or(0);
@@ -149,8 +186,14 @@ impl CdrFileFormat {
                 self.grouped_line.get_or_insert(cells.line());
             }
         }
-        if duration_ms == 0 && amount == 0 {
+        if duration_ms == 0 && amount == 0 && self.requests.is_none() {
             self.list.unanswered += 1;
+            return Ok(());
+        }
+        // A switch also logs the calls to its menus and users, which no rate applies to.
+        let called_user = cells.text(CDR_CALLED_FIELD).split('@').next().unwrap_or_default();
+        if self.known_layout.is_some() && amount == 0 && !called_user.contains(|sign: char| sign.is_ascii_digit()) {
+            self.calls_to_names += 1;
             return Ok(());
         }
         cells.get(CDR_CURRENCY_FIELD, errors, |text| self.note_currency(text))?;
@@ -172,24 +215,44 @@ impl CdrFileFormat {
         };
         let field = if cells.layout.place(field).is_some() { field } else { self.time };
         let (time, stamp) = cells.need(field, errors, |text| self.time(cells.text(CDR_DATE_FIELD), text))?;
-        let caller = digits(cells.text(CDR_CALLER_FIELD)).unwrap_or_default();
+        let caller = digits(self.caller(cells)).unwrap_or_default();
         let amount = cells.layout.place(CDR_AMOUNT_FIELD).map(|_| amount);
         if self.is_of_switch {
             self.add_parties(cells, errors)?;
         }
-        self.list.calls.push(PartnerCall { line: cells.line(), time, caller, called, duration_ms, amount });
-        self.stamps.push(stamp);
+        self.add_call(PartnerCall { line: cells.line(), time, caller, called, duration_ms, amount }, stamp, cells);
         Ok(())
     }
 
+    fn caller<'c>(&self, cells: &RecordCells<'c>) -> &'c str {
+        self.caller_place.and_then(|place| cells.record.field(place)).unwrap_or_default()
+    }
+
     fn add_parties(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReportedError> {
-        let account = cells.need(CDR_ACCOUNT_FIELD, errors, |text| self.names.shared(&whole(text)))?;
-        let vendor = cells.get(CDR_VENDOR_FIELD, errors, |text| self.names.shared(&whole(text)))?.unwrap_or_default();
+        let channel = self.known_layout.and_then(|layout| layout.channel);
+        let is_channel = |field: usize| {
+            channel.zip(cells.layout.place(field)).is_some_and(|(first, place)| place == first || place == first + 1)
+        };
+        let mut party = |field: usize, text: &str| {
+            let name = if is_channel(field) { channel_peer(text).unwrap_or_default() } else { text };
+            self.names.shared(&whole(name))
+        };
+        // Account codes are optional in these switches. A call without a customer is a finding, not a broken file.
+        let account = if self.known_layout.is_some() && cells.text(CDR_ACCOUNT_FIELD).is_empty() {
+            let peer = channel.and_then(|place| cells.record.field(place)).and_then(channel_peer);
+            party(CDR_ACCOUNT_FIELD, peer.unwrap_or(EMPTY_CELL_MARKER)).map_err(|error| {
+                errors.line(cells.line(), error.what, error.hint);
+                AlreadyReportedError
+            })?
+        } else {
+            cells.need(CDR_ACCOUNT_FIELD, errors, |text| party(CDR_ACCOUNT_FIELD, text))?
+        };
+        let vendor = cells.get(CDR_VENDOR_FIELD, errors, |text| party(CDR_VENDOR_FIELD, text))?.unwrap_or_default();
         let cost = cells.get(CDR_COST_FIELD, errors, |text| self.amount(CDR_COST_FIELD, text))?;
         // Customers have different currencies, so each line has its own.
         let currency = self.list.currency.take().and_then(|code| self.names.shared(&code).ok()).unwrap_or_default();
-        let has_plus = [CDR_CALLER_FIELD, CDR_CALLED_FIELD]
-            .map(|field| cells.text(field).trim_start_matches("sip:").starts_with('+'));
+        let has_plus = [self.caller(cells), cells.text(CDR_CALLED_FIELD)]
+            .map(|number| number.trim_start_matches("sip:").starts_with('+'));
         self.list.parties.push(CallParties { account, vendor, currency, cost, has_plus });
         Ok(())
     }
@@ -197,6 +260,13 @@ impl CdrFileFormat {
     /// Reads a date with a time of day, also as `20260131120000`, a time of day on `date`, or a Unix time in seconds
     /// or milliseconds.
     fn time(&mut self, date: &str, text: &str) -> CellResult<(Wall, Option<CellDateTime>)> {
+        // Kamailio writes Unix times with a fraction.
+        if text.find('.') == Some(10)
+            && let Some(ms) =
+                text.parse::<Decimal>().ok().and_then(|seconds| (seconds * Decimal::ONE_THOUSAND).to_u64())
+        {
+            return Ok((Wall(ms), None));
+        }
         match (text.len(), text.parse::<u64>(), text.find(':')) {
             (10, Ok(seconds), _) => Ok((Wall(seconds * 1_000), None)),
             (13, Ok(ms), _) => Ok((Wall(ms), None)),
@@ -288,7 +358,7 @@ impl ImportFormat for CdrFileFormat {
             "callednumber", "calledparty", "calledout", "callee", "dialed", "dialled", "dialednumber", "diallednumber",
             "destinationnumber", "dst", "to", "tonumber", "bnumber", "bparty", "dnis", "cld", "number", "zielrufnummer",
         ]),
-        FieldSpec::optional("caller", &[
+        FieldSpec::repeated("caller", &[
             "calling", "callingnumber", "callingparty", "callernumber", "callerid", "calleridnumber", "callerout", "src",
             "source", "from", "fromnumber", "anumber", "aparty", "ani", "cli", "anrufer",
         ]),
@@ -323,6 +393,14 @@ impl ImportFormat for CdrFileFormat {
 
     const MAX_ROWS: usize = 1_000_000;
 
+    const IGNORES_UNNAMED_COLUMNS: bool = true;
+
+    fn recognise(&mut self, head: &[u8], profile: &mut ImportOptions) {
+        if self.known_layout.is_none() {
+            self.known_layout = CdrLayout::recognise(head, self.columns(), profile);
+        }
+    }
+
     fn columns(&self) -> &'static [FieldSpec] {
         static SWITCH_CDR_COLUMNS: LazyLock<Vec<FieldSpec>> =
             LazyLock::new(|| parties::with_parties(CdrFileFormat::COLUMNS));
@@ -345,9 +423,11 @@ impl ImportFormat for CdrFileFormat {
     }
 
     fn is_row(cells: &RecordCells<'_>) -> bool {
-        CDR_DURATION_SOURCE_FIELDS
+        let has_duration = CDR_DURATION_SOURCE_FIELDS
             .into_iter()
-            .any(|field| cells.text(field).starts_with(|sign: char| sign.is_ascii_digit()))
+            .any(|field| cells.text(field).starts_with(|sign: char| sign.is_ascii_digit()));
+        // The line of a BYE may have neither a duration nor a number.
+        has_duration || cells.record.written().any(|text| text == "BYE")
     }
 
     fn configure(&mut self, profile: &ImportOptions) {
@@ -357,6 +437,11 @@ impl ImportFormat for CdrFileFormat {
     }
 
     fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {
+        if self.known_layout.is_some_and(|known| known.has_requests) {
+            self.requests = AccountedRequests::of(layout);
+        }
+        let mapped_caller = layout.places(CDR_CALLER_FIELD).find(|place| layout.is_mapped(*place));
+        self.caller_place = mapped_caller.or_else(|| layout.place(CDR_CALLER_FIELD));
         let mut choose = |fields: [usize; 4], name: &str| {
             let mapped = fields.into_iter().find(|field| *field != CDR_DATE_FIELD && layout.is_explicit(*field));
             mapped.or_else(|| fields.into_iter().find(|field| layout.place(*field).is_some())).unwrap_or_else(|| {
@@ -379,7 +464,9 @@ impl ImportFormat for CdrFileFormat {
         } else {
             CDR_DURATION_SOURCE_FIELDS
         };
-        (self.time, self.duration) = (choose(times, "start"), choose(durations, "duration"));
+        self.time = choose(times, "start");
+        let is_timed_by_bye = self.requests.is_some() && layout.lacks(&durations).len() == durations.len();
+        self.duration = if is_timed_by_bye { CDR_DURATION_FIELD } else { choose(durations, "duration") };
         self.cost_unit = layout.header(CDR_COST_FIELD).map(PriceUnit::of_header).unwrap_or_default();
         self.list.has_end_times = self.time == CDR_END_FIELD;
         self.duration_unit = match self.duration {
@@ -397,7 +484,7 @@ impl ImportFormat for CdrFileFormat {
 
     fn row(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) {
         // An error is already in `errors`.
-        let _ = self.call(cells, errors);
+        let _ = self.line(cells, errors);
         self.list.currency.take_if(|_| self.is_of_switch);
     }
 
@@ -407,6 +494,13 @@ impl ImportFormat for CdrFileFormat {
 
     fn finish(&mut self, report: InterpretationReport, errors: &mut FileErrors) {
         self.list.report = report;
+        if let Some(known) = self.known_layout {
+            self.list.report.notes.insert(0, format!("read with the layout of {}", known.name));
+        }
+        if self.calls_to_names > 0 {
+            let note = format!("calls skipped because they are not to a number: {}", self.calls_to_names);
+            self.list.report.notes.push(note);
+        }
         if let Some(line) = self.grouped_line.filter(|_| self.has_decimal_comma && self.decimal.is_none()) {
             let what = "a point may separate thousands here, because other numbers have a decimal comma";
             errors.line(line, what.into(), "save the file without thousands separators".into());
@@ -425,6 +519,9 @@ impl ImportFormat for CdrFileFormat {
                 return errors.offer(ImportQuestionAnswer::each("dates", &["day-first", "month-first"]));
             };
             call.time = time;
+        }
+        if let Some(requests) = &self.requests {
+            requests.pair(&mut self.list);
         }
     }
 }

@@ -149,6 +149,14 @@ impl FileSchema {
             .map_or(HeaderMatch::Nothing, HeaderMatch::Column)
     }
 
+    /// The name of the field that a header holds if no option maps it.
+    pub(super) fn field_spelt(&self, header: &str) -> Option<&'static str> {
+        match self.by_spelling(header) {
+            HeaderMatch::Column(at) => Some(self.columns[at].name),
+            HeaderMatch::Ignored | HeaderMatch::Nothing => None,
+        }
+    }
+
     /// The fields that a CSV record's cells would name if the record were the header line.
     pub(super) fn named(&self, record: &CsvRecord) -> Vec<usize> {
         let field = |text: &str| match self.by_header(text).unwrap_or_else(|| self.by_spelling(text)) {

@@ -61,7 +61,9 @@ pub(super) fn open(schema: &FileSchema, head: &[u8]) -> Result<DetectedHeader, H
         schema.named(line).iter().any(is_required) && line.written().all(|text| text.contains(char::is_alphabetic))
     };
     let has_header = openings.first().is_some_and(|best| best.score > (false, 1) || is_header(&best.header));
-    if let (false, Some(width), Some((separator, first))) = (has_header, schema.numbered_width(), &first) {
+    // The values of a CDR may spell several fields, such as `ANSWERED` and `carrier`, but no header has a timestamp.
+    let is_row = openings.first().is_some_and(|best| best.header.written().any(is_timestamp));
+    if let (false, Some(width), Some((separator, first))) = (has_header && !is_row, schema.numbered_width(), &first) {
         let header = CsvRecord::empty(width.max(first.len()), first.line);
         let (separator, titles) = (*separator, Vec::new());
         return Ok(DetectedHeader { separator, titles, header, end: start, next_line: first_line, score: (false, 0) });
@@ -86,6 +88,13 @@ pub(super) fn open(schema: &FileSchema, head: &[u8]) -> Result<DetectedHeader, H
         (None, None, Some(_)) => Err(HeaderError::Nameless(unnamed_table(head))),
         (None, None, None) => Err(HeaderError::Empty),
     }
+}
+
+/// Whether a cell begins like `2026-01-31 12:00:00`.
+pub(super) fn is_timestamp(text: &str) -> bool {
+    const PATTERN: &[u8] = b"0000-00-00 00:00:00";
+    let fits = |(byte, wanted): (u8, &u8)| if *wanted == b'0' { byte.is_ascii_digit() } else { byte == *wanted };
+    text.len() >= PATTERN.len() && text.bytes().zip(PATTERN).all(fits)
 }
 
 /// The first `count` records of `text` that are not blank.

@@ -29,6 +29,9 @@ pub(crate) trait ImportFormat {
     /// Whether the import has the option `skip_line`.
     const CAN_SKIP_LINES: bool = false;
 
+    /// Whether a column without a header may have values although no option maps or skips it.
+    const IGNORES_UNNAMED_COLUMNS: bool = false;
+
     /// The fields of this file, for a format in which they depend on its options.
     fn columns(&self) -> &'static [FieldSpec] {
         Self::COLUMNS

@@ -65,6 +65,9 @@ fn take_line<F: ImportFormat>(
         return true;
     }
     form.row(&cells, errors);
+    if F::IGNORES_UNNAMED_COLUMNS {
+        return true;
+    }
     while let Some(at) = layout.unnamed.iter().position(|place| is_written(*place)) {
         let place = layout.unnamed.remove(at);
         let hint = format!(

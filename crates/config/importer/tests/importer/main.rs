@@ -1,5 +1,6 @@
 //! Imports from a file to a change of rows, through the public interface only.
 
+mod cdr_layouts;
 mod documented;
 mod import;
 mod import_profiles;
