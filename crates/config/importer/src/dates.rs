@@ -196,6 +196,11 @@ fn time_of_day(text: &str) -> Option<(u32, bool)> {
 }
 
 impl CellDateTime {
+    /// A moment that depends on neither a time zone nor the order of day and month.
+    pub(super) const fn at(moment: Wall) -> Self {
+        Self { day: ParsedDate::Moment(moment), seconds: 0, is_utc: false, has_time: false }
+    }
+
     /// Whether the date's meaning depends on the order of day and month.
     pub(super) const fn is_ambiguous(self) -> bool {
         matches!(self.day, ParsedDate::Either { .. })

@@ -210,7 +210,7 @@ fn code(text: &str, country: &str) -> CellResult<Prefix> {
 }
 
 /// Strips the international prefix: 00 in most countries, 011 in North America, 010 in Japan, 0011 in Australia.
-fn abroad(text: &str) -> &str {
+pub(super) fn abroad(text: &str) -> &str {
     // Try 0011 first: no North American number has another 1 after its country code.
     ["0011", "00", "011", "010"]
         .iter()

@@ -7,6 +7,7 @@ mod format;
 mod header;
 mod history;
 mod layouts;
+mod north_america;
 mod notes;
 mod prefixes;
 mod prices;
@@ -16,6 +17,7 @@ mod remark;
 mod review;
 mod schedule;
 mod stored_options;
+mod tech_prefix;
 mod vocabulary;
 
 use super::currency;
@@ -29,7 +31,7 @@ use schema::DestinationName;
 use schema::block::{self, BlockDecodeError};
 use schema::digits::Prefix;
 use schema::error::Error;
-use schema::import_options::{DecimalSign, DeletedPrefixPolicy};
+use schema::import_options::{DecimalSign, DeletedPrefixPolicy, IncrementDestination};
 use schema::qualifier::{INVALID_CALLER_ORIGIN, RateQualifier};
 use schema::row::{Row, RowKey};
 use schema::tables::{Rates as Body, Tables};
@@ -103,8 +105,8 @@ pub struct RateList {
     is_flat: bool,
     /// Fields missing from the file, which keep their existing values.
     silent: AbsentRateColumns,
-    /// The prefixes for which an option gives the increments, even if the file does not.
-    given_increments: Vec<Prefix>,
+    /// The destinations for which an option gives the increments, even if the file does not.
+    given_increments: Vec<IncrementDestination>,
     currency: Option<CurrencyMention>,
 }
 

@@ -3,6 +3,7 @@
 //! This is a table rather than a phone number library. Those libraries guess what was meant, and a wrong guess here is
 //! a billable call to another country. One line per country of their data is enough.
 
+mod names;
 mod ranges;
 mod table;
 

@@ -3,7 +3,15 @@
 //!
 //! A profile refers to headers and texts rather than to lines, so it also fits the sender's next file.
 
+mod destination;
 pub mod increment;
+mod long_note;
+mod tech_prefix;
+
+pub use destination::IncrementDestination;
+pub(crate) use destination::STORED_COUNTRY_MARKER;
+pub use long_note::{checksum, note_reference};
+pub use tech_prefix::MAX_TECH_PREFIX_SYMBOLS;
 
 use crate::country::code_of;
 use crate::digits::Prefix;
@@ -16,7 +24,7 @@ use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
 
 /// The most entries of each kind in a profile.
-const MAX_IMPORT_PROFILE_ENTRIES: usize = 256;
+pub const MAX_IMPORT_PROFILE_ENTRIES: usize = 256;
 
 /// The longest value of an option, in bytes.
 const MAX_IMPORT_OPTION_BYTES: usize = 1_024;
@@ -42,6 +50,7 @@ const ALL_IMPORT_OPTIONS: &[&str] = &[
     "prefix_increment",
     "timezone",
     "country_prefix",
+    "tech_prefix",
     "prefix",
     "origin",
     "band",
@@ -200,12 +209,14 @@ pub struct ImportOptions {
     pub from_note: Option<String>,
     /// The initial and subsequent billing increments, in seconds, for rows that specify none.
     pub increment: Option<(u32, u32)>,
-    /// The same for the rows below a prefix.
-    pub prefix_increments: Vec<(Prefix, (u32, u32))>,
+    /// The same for the rows below a prefix or in a country.
+    pub prefix_increments: Vec<(IncrementDestination, (u32, u32))>,
     /// The time zone of dates and times without an offset.
     pub timezone: Option<TimeZone>,
     /// The country code that the prefixes of the file lack.
     pub country_prefix: Option<Prefix>,
+    /// The tech prefixes to remove from the file's prefixes, longest first. Empty if the operator said it has none.
+    pub tech_prefixes: Option<Vec<String>>,
     /// The destination of all rows, for a file that has no column for it.
     pub prefix: Option<Prefix>,
     /// The conditions of the price columns that were mapped with some, by header or number.
@@ -318,8 +329,9 @@ impl ImportOptions {
             false => self.set_single(option, value),
         }
         .map_err(|hint| bad(format!("{value:?} is not valid"), hint))?;
-        self.options.retain(|(name, known)| *name != option || Self::is_repeatable(option) && known != value);
-        self.options.push((option, value.to_owned()));
+        let value = stored_form(option, value);
+        self.options.retain(|(name, known)| *name != option || Self::is_repeatable(option) && *known != value);
+        self.options.push((option, value));
         Ok(())
     }
 
@@ -365,8 +377,10 @@ impl ImportOptions {
                 self.remarks.push(entry.ok_or("write TEXT=open, TEXT=closed or TEXT=deleted")?);
             }
             "prefix_increment" => {
-                let entry = pair.and_then(|(prefix, both)| Some((prefix.parse().ok()?, steps(&both).ok()?)));
-                self.prefix_increments.push(entry.ok_or("write PREFIX=INITIAL/NEXT, for example 52=60/60")?);
+                let hint = "write PREFIX=INITIAL/NEXT or COUNTRY=INITIAL/NEXT, for example 52=60/60 or Mexico=60/60";
+                let (destination, both) = pair.ok_or(hint)?;
+                let both = steps(&both).map_err(|_| hint)?;
+                self.prefix_increments.push((IncrementDestination::parse(destination)?, both));
             }
             _ if value.is_empty() => return Err("give the text to ignore"),
             "ignore_column" => self.columns.push((value.to_owned(), None)),
@@ -390,6 +404,7 @@ impl ImportOptions {
                 let code = value.trim_start_matches('+').parse().ok().filter(|code| code_of(*code) == Some(*code));
                 self.country_prefix = Some(code.ok_or("write a country calling code, for example 1 or 44")?);
             }
+            "tech_prefix" => self.tech_prefixes = Some(tech_prefix::tech_prefixes(value)?),
             "prefix" => {
                 let prefix = value.trim_start_matches('+').parse().ok().filter(|prefix: &Prefix| !prefix.is_empty());
                 self.prefix = Some(prefix.ok_or("write digits that start with a country code, for example 33")?);
@@ -469,13 +484,16 @@ impl ImportOptions {
     /// The normalized texts of `ignore_note` that match a note, or the sheet that it is on.
     pub fn ignoring(&self, note: &str, sheet: Option<&str>) -> impl Iterator<Item = &String> {
         let (note, sheet) = (normalized(note), sheet.map(normalized));
-        self.ignored_notes.iter().filter(move |ignored| note.contains(*ignored) || sheet.as_ref() == Some(*ignored))
+        let ending = long_note::reference_ending(&note);
+        self.ignored_notes.iter().filter(move |ignored| {
+            note.contains(*ignored) || ignored.ends_with(&ending) || sheet.as_ref() == Some(*ignored)
+        })
     }
 
     /// The billing increments for a row of this prefix that has none.
     pub fn increment_of(&self, prefix: Prefix) -> Option<(u32, u32)> {
-        let matching = self.prefix_increments.iter().filter(|(start, _)| start.begins(prefix));
-        matching.max_by_key(|(start, _)| start.len()).map(|(_, both)| *both).or(self.increment)
+        let matching = self.prefix_increments.iter().filter(|(destination, _)| destination.contains(prefix));
+        matching.max_by_key(|(destination, _)| destination.precedence()).map(|(_, both)| *both).or(self.increment)
     }
 
     /// As [`date`], but a day begins at midnight in the profile's time zone.
@@ -511,6 +529,19 @@ impl ImportOptions {
     pub fn ignores(&self, note: &str, sheet: Option<&str>) -> bool {
         self.ignoring(note, sheet).next().is_some()
     }
+}
+
+/// The value to store for a valid option. All spellings of a country get one form, so that a later one replaces an
+/// earlier one.
+fn stored_form(option: &str, value: &str) -> String {
+    if option == "prefix_increment"
+        && let Some((name, both)) = ImportOptions::split(value)
+        && name.contains(char::is_alphabetic)
+        && let Ok(destination) = IncrementDestination::parse(name.trim())
+    {
+        return format!("{destination}={}", both.trim());
+    }
+    value.to_owned()
 }
 
 /// What an option decides. Of two options with the same subject, one overrides the other.

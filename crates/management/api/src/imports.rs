@@ -124,6 +124,8 @@ impl ImportOption {
             ("layout", _) => "It is another kind of sheet; use no stored option".to_owned(),
             ("from", "") => "Enter the effective date".to_owned(),
             (option, "") => format!("Enter the {}", option.replace('_', " ")),
+            ("tech_prefix", "none") => "The prefixes have no tech prefix".to_owned(),
+            ("tech_prefix", digits) => format!("Remove the tech prefix {digits}, also in later sheets"),
             ("dates", order) => format!("Dates have the {}", order.replace('-', " ")),
             ("timezone", zone) => format!("Times are in {zone}"),
             ("increment", both) => format!("Rows without an increment are billed {both}"),

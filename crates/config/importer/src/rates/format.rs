@@ -20,6 +20,7 @@ use super::qualifiers::{self, QualifierReader};
 use super::remark::{StatusColumns, known};
 use super::review::{ColumnContentKind, UnmappedColumnReview};
 use super::stored_options::{self, IgnoredNotes};
+use super::tech_prefix::TechPrefixDetector;
 use super::{AbsentRateColumns, CurrencyMention, DeletedPrefixPolicy, RateList, RateOptions, RateRemoval};
 use crate::DateOrder;
 use crate::cells::RecordCells;
@@ -49,6 +50,7 @@ pub(super) struct RateSheetFormat {
     profile: ImportOptions,
     known_layout: Option<&'static KnownLayout>,
     countries: PrefixCountryCheck,
+    tech_prefix: TechPrefixDetector,
     prefixes: PrefixReader,
     remarks: StatusColumns,
     review: UnmappedColumnReview,
@@ -286,7 +288,7 @@ impl ImportFormat for RateSheetFormat {
                 self.review.watch(place, kind, Self::COLUMNS[column].name);
             }
         }
-        self.list.given_increments = self.profile.prefix_increments.iter().map(|(prefix, _)| *prefix).collect();
+        self.list.given_increments = self.profile.prefix_increments.iter().map(|(given, _)| *given).collect();
         self.list.silent = AbsentRateColumns {
             destination: layout.place(DESTINATION_NAME_FIELD).is_none(),
             connect_fee: layout.place(CONNECT_FEE_FIELD).is_none(),
@@ -324,6 +326,9 @@ impl ImportFormat for RateSheetFormat {
     fn row(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) {
         let name = cells.text(DESTINATION_NAME_FIELD);
         self.review.row(cells, name, errors);
+        if self.prefixes.may_have_tech_prefix(cells.layout) && self.tech_prefix.row(cells).is_err() {
+            return self.last.clear();
+        }
         let codes = self.prefixes.read(cells, name, errors);
         let known = codes.as_deref().unwrap_or_default();
         if self.profile.prefix.is_none() {
@@ -357,7 +362,11 @@ impl ImportFormat for RateSheetFormat {
 
     fn finish(&mut self, report: InterpretationReport, errors: &mut FileErrors) {
         self.put_held(errors);
-        self.prefixes.finish(errors);
+        // A tech prefix explains the other doubts about the prefixes.
+        if self.tech_prefix.finish(errors).is_ok() {
+            self.countries.finish(&self.profile, errors);
+            self.prefixes.finish(errors);
+        }
         self.finish_notes(errors);
         if let Some(line) =
             self.blanks.doubtful_date.filter(|_| self.blanks.has_future_date && self.list.begin.is_none())
@@ -386,6 +395,7 @@ impl ImportFormat for RateSheetFormat {
             notes.insert(0, format!("read with the layout of {name}. Source: {source}"));
             warnings.extend(caution.clone());
         }
+        warnings.extend(self.ignored_notes.warning());
         warnings.extend(self.duplicates.note("prefixes with two rates, of which --duplicates chose one"));
         warnings.extend(self.unpriced.note("empty prices, for which another column or a shorter prefix applies"));
         warnings.extend(self.free.note("prefixes with a rate of zero"));
@@ -421,6 +431,7 @@ impl RateSheetFormat {
             profile: ImportOptions::default(),
             known_layout: None,
             countries: PrefixCountryCheck::default(),
+            tech_prefix: TechPrefixDetector::default(),
             prefixes: PrefixReader::default(),
             remarks: StatusColumns::default(),
             review: UnmappedColumnReview::default(),

@@ -1,6 +1,7 @@
 //! The prefixes of a row, which may be spread over columns for the country, the area and the whole code.
 
 use super::fields::{AREA_CODE_FIELD, AREA_FIELD, COUNTRY_CODE_FIELD, NPANXX_FIELD, RATE_PREFIX_FIELD};
+use super::tech_prefix::without_tech_prefix;
 use super::vocabulary::NETWORK_TYPE_WORDS;
 use crate::cells::{AlreadyReportedError, RecordCells};
 use crate::columns::ColumnLayout;
@@ -36,6 +37,8 @@ pub(super) struct PrefixReader {
     /// The country code from the rows above, for sheets that write it once for several rows.
     country: String,
     dash: Option<PrefixDashMeaning>,
+    /// The value of `--tech-prefix`.
+    tech_prefixes: Option<Vec<String>>,
     /// The destination of all rows of a file without a prefix column.
     given: Option<Prefix>,
     /// Set while all prefixes read so far could be North American NPA-NXX codes without the country code 1.
@@ -98,7 +101,17 @@ impl PrefixReader {
             PrefixFormat::National => profile.country_prefix.map(|code| code.to_string()).unwrap_or_default(),
             PrefixFormat::Either | PrefixFormat::Whole | PrefixFormat::Area => String::new(),
         };
-        Self { holds, country, dash: profile.dash, given: None, nanp }
+        Self { holds, country, dash: profile.dash, tech_prefixes: profile.tech_prefixes.clone(), given: None, nanp }
+    }
+
+    /// Whether the prefix column should begin with country codes, and the operator has not said what precedes them.
+    pub(super) fn may_have_tech_prefix(&self, layout: &ColumnLayout) -> bool {
+        let has_country_codes = match self.holds {
+            PrefixFormat::Whole => true,
+            PrefixFormat::Either => layout.place(COUNTRY_CODE_FIELD).is_none(),
+            PrefixFormat::Area | PrefixFormat::Exchange | PrefixFormat::National => false,
+        };
+        has_country_codes && self.tech_prefixes.is_none()
     }
 
     /// Takes the country code for the following rows from a heading such as `France,33,,`.
@@ -143,7 +156,7 @@ impl PrefixReader {
         }
         let (holds, layout) = (self.holds, cells.layout);
         let before = if holds == PrefixFormat::Whole { "" } else { self.country.as_str() };
-        let found = cells.need(RATE_PREFIX_FIELD, errors, |text| match holds {
+        let parse = |text: &str| match holds {
             // No NPA begins with 1, so that is the country code.
             PrefixFormat::Exchange if text.len() < 11 && text.starts_with('1') => {
                 codes(&text.replace(['-', ' '], ""), "")
@@ -154,6 +167,10 @@ impl PrefixReader {
             PrefixFormat::Exchange | PrefixFormat::Either | PrefixFormat::Whole | PrefixFormat::Area => {
                 codes_with(text, before, self.dash)
             }
+        };
+        let found = cells.need(RATE_PREFIX_FIELD, errors, |text| match self.tech_prefixes.as_deref() {
+            None | Some([]) => parse(text),
+            Some(tech_prefixes) => without_tech_prefix(text, tech_prefixes, parse),
         })?;
         let begins = |code: &Prefix| countries.iter().any(|country| country.begins(*code));
         if holds == PrefixFormat::Whole && !countries.is_empty() && !found.iter().all(begins) {

@@ -45,7 +45,7 @@ impl RateList {
         let (mut rates, mut new) = (Body::default(), 0);
         for mut price in self.prices() {
             let was = there.version_at(&price, price.from.unwrap_or(END_OF_TIME));
-            let steps = steps && !self.given_increments.iter().any(|start| start.begins(price.prefix));
+            let steps = steps && !self.given_increments.iter().any(|given| given.contains(price.prefix));
             // A backdated rate may begin before all rates of its prefix.
             match was.or_else(|| there.versions(&price).find(|was| !self.has_ended(was))) {
                 Some(was) => {

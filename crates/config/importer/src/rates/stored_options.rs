@@ -10,24 +10,22 @@ use crate::file_errors::{FileErrors, begin};
 use crate::money::PriceUnit;
 use crate::preview::ImportQuestionAnswer;
 use crate::sheet::SheetNote;
-use schema::import_options::{ImportOptions, normalized, quoted};
+use schema::import_options::{ImportOptions, MAX_IMPORT_PROFILE_ENTRIES, normalized, note_reference, quoted};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The options that say how to read the cells of some fields.
-const FIELD_FORMAT_OPTIONS: [(&str, &[usize]); 6] = [
+const FIELD_FORMAT_OPTIONS: [(&str, &[usize]); 7] = [
     ("rate_unit", &[RATE_FIELD, FIRST_RATE_FIELD]),
     ("fee_unit", &[CONNECT_FEE_FIELD, SHORT_CALL_FEE_FIELD]),
     ("timezone", &[EFFECTIVE_FROM_FIELD, EFFECTIVE_TIME_FIELD, EFFECTIVE_TO_FIELD]),
     ("dates", &[EFFECTIVE_FROM_FIELD, EFFECTIVE_TO_FIELD]),
     ("country_prefix", &[RATE_PREFIX_FIELD, COUNTRY_CODE_FIELD]),
+    ("tech_prefix", &[RATE_PREFIX_FIELD]),
     ("dash", &[RATE_PREFIX_FIELD]),
 ];
 
 /// The options with which the operator may have restated an ignored note.
 const OPTIONS_RESTATING_NOTES: [&str; 5] = ["rate_unit", "fee_unit", "increment", "prefix_increment", "timezone"];
-
-/// The most notes that are stored in place of one text of `ignore_note`.
-const MAX_STORED_IGNORED_NOTES: usize = 32;
 
 fn flag(option: &str) -> String {
     format!("--{}", option.replace('_', "-"))
@@ -58,22 +56,43 @@ pub(super) fn check_columns(layout: &ColumnLayout, profile: &ImportOptions, erro
     }
 }
 
-/// For each text of `ignore_note` that matched a note, the whole text of those that state an amount or an increment.
+/// The notes that each text of `ignore_note` matched.
 #[derive(Debug, Default)]
-pub(super) struct IgnoredNotes(BTreeMap<String, BTreeSet<String>>);
+pub(super) struct IgnoredNotes(BTreeMap<String, MatchedNotes>);
+
+#[derive(Debug, Default)]
+struct MatchedNotes {
+    /// The [`note_reference`] of each, up to one more than a profile can store.
+    references: BTreeSet<String>,
+    /// Whether any of them states an amount or an increment.
+    has_figures: bool,
+}
 
 impl IgnoredNotes {
     pub(super) fn add(&mut self, note: &SheetNote<'_>, profile: &ImportOptions) {
         for text in profile.ignoring(note.text, note.sheet) {
-            let pinned = self.0.entry(text.clone()).or_default();
+            let matched = self.0.entry(text.clone()).or_default();
             let is_whole_sheet = note.sheet.is_some_and(|sheet| normalized(sheet) == *text);
-            if !is_whole_sheet
-                && pinned.len() < MAX_STORED_IGNORED_NOTES
-                && TextFigures::numeric(note.text).concerns().next().is_some()
-            {
-                pinned.insert(note.text.split_whitespace().collect::<Vec<_>>().join(" "));
+            if is_whole_sheet {
+                continue;
+            }
+            matched.has_figures |= TextFigures::numeric(note.text).concerns().next().is_some();
+            if matched.references.len() <= MAX_IMPORT_PROFILE_ENTRIES {
+                matched.references.insert(note_reference(note.text));
             }
         }
+    }
+
+    /// A warning if the profile cannot store the answers to all notes.
+    pub(super) fn warning(&self) -> Option<String> {
+        let entries = |matched: &MatchedNotes| if matched.has_figures { matched.references.len() } else { 1 };
+        if self.0.values().map(entries).sum::<usize>() <= MAX_IMPORT_PROFILE_ENTRIES {
+            return None;
+        }
+        Some(format!(
+            "only {MAX_IMPORT_PROFILE_ENTRIES} ignored notes are stored, so the next import asks about the others; \
+             leave them out with --skip-line, or give their sheet's name to --ignore-note"
+        ))
     }
 
     /// Stops the import if a note is gone that a stored option may have restated.
@@ -100,8 +119,9 @@ impl IgnoredNotes {
     pub(super) fn amend(&self, profile: &mut ImportOptions) {
         profile.restate_notes(|text| match self.0.get(&normalized(text)) {
             None => Vec::new(),
-            Some(pinned) if pinned.is_empty() => vec![text.to_owned()],
-            Some(pinned) => pinned.iter().cloned().collect(),
+            // The short text would also match a changed figure, so each note that it matched takes its place.
+            Some(matched) if matched.has_figures => matched.references.iter().cloned().collect(),
+            Some(_) => vec![text.to_owned()],
         });
     }
 }

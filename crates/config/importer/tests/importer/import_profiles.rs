@@ -14,14 +14,14 @@ const QUALIFIERS: &str = "[[zone]]\nname = \"eea\"\nprefixes = [\"33\", \"49\"]\
                           [[band]]\nname = \"peak\"\nhours = \"Mon-Fri 08:00-18:00 UTC\"\n";
 
 /// Tables into which sheets are imported on 2027-01-15, as a node does it.
-struct Carrier {
-    tables: Tables,
-    preview: FilePreview,
+pub(crate) struct Carrier {
+    pub(crate) tables: Tables,
+    pub(crate) preview: FilePreview,
     warnings: String,
 }
 
 impl Carrier {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             tables: tables_of(&[DECK, QUALIFIERS].concat()),
             preview: FilePreview::default(),
@@ -30,7 +30,7 @@ impl Carrier {
     }
 
     /// Imports a sheet and stores its profile. Returns the deck's rates, or the errors.
-    fn import(&mut self, text: &str, options: Options<'_>) -> Result<String, String> {
+    pub(crate) fn import(&mut self, text: &str, options: Options<'_>) -> Result<String, String> {
         let mut profile = ImportOptions::default();
         for (option, value) in options.iter().filter(|(option, _)| *option != "replace") {
             profile.set(option, value).map_err(|error| error.to_string())?;
@@ -329,6 +329,34 @@ fn a_changed_or_missing_note_stops_the_options_that_restate_it() {
     assert!(carrier.import(bare, &[]).expect_err("no note").contains("--increment may be wrong"));
     carrier.import(bare, &[("layout", "changed")]).expect("confirmed");
     carrier.import(bare, &[]).expect("the note is forgotten");
+}
+
+#[test]
+fn the_answer_to_a_long_note_is_stored_until_a_figure_in_it_changes() {
+    let terms = "Traffic of any other kind is outside this offer – sorry. ".repeat(40);
+    let sheet = |both: &str| format!("Code,Rate\n52,1\n\n\"Remarks: {terms}Mexico is billed {both}\"\n");
+    let mut carrier = Carrier::new();
+    let first = carrier.import(&sheet("60/6"), &[("ignore_note", "Remarks:"), ("prefix_increment", "52=60/6")]);
+    assert_eq!(first.as_deref(), Ok("52 1 60/6"));
+    for _ in 0..2 {
+        assert_eq!(carrier.import(&sheet("60/6"), &[]), first);
+    }
+    let error = carrier.import(&sheet("60/60"), &[]).expect_err("another increment");
+    assert!(error.contains("--ignore-note"), "{error}");
+}
+
+#[test]
+fn one_answer_is_stored_for_many_notes_with_and_without_figures() {
+    let sheet = |notes: usize| {
+        let lines = (0..notes).map(|number| format!("Remarks: a fee of 0.{number} applies\n")).collect::<Vec<_>>();
+        format!("Code,Rate\n52,1\nRemarks: dialler traffic is blocked\n{}", lines.concat())
+    };
+    let mut carrier = Carrier::new();
+    carrier.import(&sheet(50), &[("ignore_note", "Remarks:")]).expect("answered");
+    carrier.import(&sheet(50), &[]).expect("the same notes");
+    let mut carrier = Carrier::new();
+    carrier.import(&sheet(300), &[("ignore_note", "Remarks:")]).expect("answered");
+    assert!(carrier.warnings.contains("only 256 ignored notes are stored"), "{}", carrier.warnings);
 }
 
 #[test]

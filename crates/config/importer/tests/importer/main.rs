@@ -1,6 +1,7 @@
 //! Imports from a file to a change of rows, through the public interface only.
 
 mod cdr_layouts;
+mod countries;
 mod documented;
 mod import;
 mod import_profiles;

@@ -5,7 +5,7 @@ use crate::column::fields::FieldReader;
 use crate::column::syntax::ANY_STRING_SYNTAX;
 use crate::column::table::table;
 use crate::column::value::{SpannedTomlValue, ValueError, ValueResult, items, text};
-use crate::import_options::{ImportOptionError, ImportOptions, ImportProfile};
+use crate::import_options::{ImportOptionError, ImportOptions, ImportProfile, STORED_COUNTRY_MARKER};
 
 table! {
     /// The options of [`tandem import rates`](commands.md#tandem-import-rates) for sheets of one layout. See
@@ -30,9 +30,13 @@ const IMPORT_OPTION_DESCRIPTIONS: [(&str, &str); ImportOptions::STORED_OPTIONS.l
     ("skip_line", "Skip every line that begins with these words, even a rate"),
     ("from_note", "Read the effective date from the title that contains this text"),
     ("increment", "Billing increment for rows without one, such as 60/1"),
-    ("prefix_increment", "The same for the rows below a prefix, such as 52=60/60"),
+    ("prefix_increment", "The same for the rows below a prefix or in a country, such as 52=60/60 or Mexico=60/60"),
     ("timezone", "Time zone of dates without an offset, such as Europe/Berlin or +01:00"),
     ("country_prefix", "The country code that the prefixes of the file lack, such as 44"),
+    (
+        "tech_prefix",
+        "The tech prefix to remove from every prefix of the file, such as 101#. Several with commas, or none",
+    ),
     ("prefix", "The destination prefix of all rows, if the file has no column for it"),
     ("origin", "The zone for a label in the origin column, or any, or invalid"),
     ("band", "The time band for a label in the band column, or any"),
@@ -53,7 +57,13 @@ const IMPORT_OPTION_DESCRIPTIONS: [(&str, &str); ImportOptions::STORED_OPTIONS.l
 fn options() -> FieldDeclaration<Vec<(String, String)>> {
     let declare = |(key, meaning)| {
         let list = ANY_STRING_SYNTAX.list().named(key, meaning);
-        (if key == "skip_line" { list.since(21) } else { list }, ANY_STRING_SYNTAX.optional().named(key, meaning))
+        let one = ANY_STRING_SYNTAX.optional().named(key, meaning);
+        match key {
+            "skip_line" => (list.since(21), one),
+            "prefix_increment" => (list.value_since(STORED_COUNTRY_MARKER, 24), one),
+            "tech_prefix" => (list, one.since(24)),
+            _ => (list, one),
+        }
     };
     let declared = IMPORT_OPTION_DESCRIPTIONS.map(|option| (option.0, declare(option)));
     let columns = declared

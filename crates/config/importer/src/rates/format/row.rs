@@ -4,6 +4,7 @@ use super::{DraftPrice, MIXED_CURRENCY_HINT, RateSheetFormat, RateStatus};
 use crate::cells::{AlreadyReportedError, RecordCells, is_nothing};
 use crate::columns::ColumnLayout;
 use crate::currency;
+use crate::dates::CellDateTime;
 use crate::file_errors::{FileErrors, begin};
 use crate::money::{PriceCell, PriceUnit, money};
 use crate::preview::ImportQuestionAnswer;
@@ -27,6 +28,11 @@ use schema::{Price, ShortCalls};
 /// Whether a cell of the effective date says that the rate applies at once.
 fn is_at_once(text: &str) -> bool {
     ["asap", "immediate", "immediately", "now", "sofort"].iter().any(|word| word.eq_ignore_ascii_case(text))
+}
+
+/// Whether a cell of the end date says that the rate does not end.
+fn is_open_ended(text: &str) -> bool {
+    ["never", "indefinite", "unlimited"].iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
 /// Whether a decimal comma may have split a price: `44,0,0100,` has more fields than its header.
@@ -158,7 +164,15 @@ impl RateSheetFormat {
             "" => self.dates.read(0, text).map(Some),
             _ => self.dates.read(0, &format!("{text} {time}")).map(Some),
         });
-        let to = cells.get(EFFECTIVE_TO_FIELD, errors, |text| self.dates.read(1, text));
+        let to = cells.get(EFFECTIVE_TO_FIELD, errors, |text| {
+            if is_open_ended(text) {
+                Ok(None)
+            } else if is_at_once(text) {
+                Ok(Some(CellDateTime::at(self.list.now)))
+            } else {
+                self.dates.read(1, text).map(Some)
+            }
+        });
         let ((initial, next), from, to) = (increment?, from?, to?);
         if from.is_none()
             && !is_unbilled
@@ -168,6 +182,7 @@ impl RateSheetFormat {
             self.blanks.doubtful_date.get_or_insert(line);
         }
         let from = from.flatten();
+        let to = to.flatten();
         self.blanks.has_undated_row |= from.is_none();
         let destination = if name.contains('\u{fffd}') || name == "--" {
             Some(DestinationName::NONE)

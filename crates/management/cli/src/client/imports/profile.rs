@@ -34,7 +34,7 @@ pub(crate) struct RateImportProfile {
     /// Billing increment for rows without one, such as 60/1.
     #[arg(long, value_name = "INITIAL/NEXT")]
     increment: Option<String>,
-    /// The same for the rows below a prefix, such as 52=60/60. Repeatable.
+    /// The same for the rows below a prefix or in a country, such as 52=60/60 or Mexico=60/60. Repeatable.
     #[arg(long, value_name = "PREFIX=INCREMENT")]
     prefix_increment: Vec<String>,
     /// Time zone of dates without an offset, such as Europe/Berlin or +01:00.
@@ -43,6 +43,9 @@ pub(crate) struct RateImportProfile {
     /// The country code that the prefixes of the file lack, such as 44.
     #[arg(long, value_name = "CODE")]
     country_prefix: Option<String>,
+    /// The tech prefix to remove from every prefix of the file, such as 101#. Several with commas, or none.
+    #[arg(long, value_name = "DIGITS")]
+    tech_prefix: Option<String>,
     /// The destination prefix of all rows, if the file has no column for it.
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<String>,
@@ -85,6 +88,7 @@ impl RateImportProfile {
             named("prefix_increment", &self.prefix_increment),
             named("timezone", &self.timezone),
             named("country_prefix", &self.country_prefix),
+            named("tech_prefix", &self.tech_prefix),
             named("prefix", &self.prefix),
             named("origin", &self.origin),
             named("band", &self.band),

@@ -85,12 +85,14 @@ fn remember(
     if profiles == stored || !has_options && answer.added + answer.changed + answer.removed == 0 {
         return None;
     }
-    if weigher.withheld.has("import") {
+    let deck = Arc::new(Deck { import: Some(profiles), ..head.clone() });
+    // An older node may know profiles, but not each of their options.
+    if weigher.withheld.has("import") || weigher.withheld.check([&Row::Deck(Arc::clone(&deck))], None).is_err() {
         let warning = "import options are not stored until all nodes are upgraded";
         answer.warnings.extend(has_options.then(|| warning.to_owned()));
         return None;
     }
-    Some(Arc::new(Deck { import: Some(profiles), ..head.clone() }))
+    Some(deck)
 }
 
 /// Converts a preview. `refusal` is the error that the import would have ended with.

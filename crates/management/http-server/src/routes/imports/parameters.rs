@@ -147,10 +147,12 @@ pub(super) struct RateProfile {
     from: Option<String>,
     /// Read the effective date from the title that contains this text.
     from_note: Option<String>,
-    /// `PREFIX=INITIAL/NEXT`: billing increment for rows below a prefix that have none.
+    /// `PREFIX=INITIAL/NEXT` or `COUNTRY=INITIAL/NEXT`: billing increment for those rows, if they have none.
     prefix_increment: Option<Vec<String>>,
     /// The country code that the prefixes of the file lack, such as `44`.
     country_prefix: Option<String>,
+    /// The tech prefix to remove from every prefix of the file, such as `101#`. Several with commas, or `none`.
+    tech_prefix: Option<String>,
     /// The destination prefix of all rows, if the file has no column for it.
     prefix: Option<String>,
     /// `LABEL=ZONE`: the zone for a label in the origin column, or `any` or `invalid`.
