@@ -242,6 +242,12 @@ impl Handle {
         self.outbox.state().waiting_duration_ms(call)
     }
 
+    /// Whether this node has an undecided final CDR row of the call, which a party has ended.
+    #[must_use]
+    pub fn has_waiting_hangup(&self, call: call_record::CallId) -> bool {
+        self.outbox.state().has_waiting_hangup(call)
+    }
+
     /// Deletes the open rows of a call that certainly continues on another node.
     ///
     /// # Errors

@@ -158,6 +158,13 @@ impl OutboxState {
         open.filter(|row| row.is_final).map(|row| row.duration_ms).max()
     }
 
+    /// See [`crate::Handle::has_waiting_hangup`].
+    pub(crate) fn has_waiting_hangup(&self, call: CallId) -> bool {
+        let Some(orphans) = self.orphans.get(&call) else { return false };
+        let mut rows = orphans.iter().filter_map(|orphan| row_of(self.log.get(&orphan.key)?).ok());
+        rows.any(|row| row.is_final && !row.reason.is_empty() && row.ended_by != call_record::EndedBy::Switch)
+    }
+
     /// Gives up a live call, whose open rows then wait for a decision on which node closes them; see
     /// [`Outbox::abandon`].
     pub(crate) fn abandon(&mut self, call: CallId, ended: Wall) {

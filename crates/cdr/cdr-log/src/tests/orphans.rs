@@ -475,3 +475,16 @@ fn a_node_that_is_cut_off_lists_its_ended_calls_outside_the_cdr_files() {
         assert_eq!(std::fs::read_to_string(&path).ok().map(|text| text.lines().count()), lines);
     }
 }
+
+#[test]
+fn hangup_is_still_known_after_its_row_has_become_an_observation() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let outbox = Outbox::open(options(folder.path())).expect("opens");
+    let ended = |call, ended_by| CdrRow { reason: "bye".into(), ended_by, ..row(call, 1) };
+    for (row, is_hangup) in [(ended(1, EndedBy::Caller), true), (ended(2, EndedBy::Switch), false)] {
+        let call = row.call;
+        outbox.defer(Box::new(row)).expect("kept");
+        outbox.abandon(call);
+        assert_eq!(outbox.state().has_waiting_hangup(call), is_hangup);
+    }
+}

@@ -115,7 +115,8 @@ impl Takeover {
                 claims.undecided.push(call);
             }
             // A call that has ended here leaves the directory when this node is fenced, and must not count as lost.
-            let has_ended_here = records.is_deferred(call) || records.has_published(call);
+            let has_ended_here =
+                records.is_deferred(call) || records.has_waiting_hangup(call) || records.has_published(call);
             if has_ended_here || self.calls.find(call).is_some_and(|entry| entry.slot().ownership() != State::Left) {
                 claims.present.push(call);
             }
