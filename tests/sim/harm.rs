@@ -469,7 +469,10 @@ impl Case<'_> {
             let node = self.timeline.place(moved.node);
             let is_recent = moved.at + RECOVERY_TIME >= period.start && moved.at <= period.end;
             // A node that takes one leg without reaching the other party has no excuse.
-            if is_recent && self.serves(self.timeline.before(moved.at.saturating_sub(IN_FLIGHT)), node) {
+            let served_before = |delay| self.serves(self.timeline.before(moved.at.saturating_sub(delay)), node);
+            let has_served =
+                served_before(IN_FLIGHT) || (self.call.plan.is_carrier_slow && served_before(SLOW_RESPONSE_TIME));
+            if is_recent && has_served {
                 nodes.push(node);
             }
         }
