@@ -113,16 +113,7 @@ async fn either_history_can_be_kept_and_the_other_is_listed_and_saved() {
         assert!(preview.differences.iter().all(|other| other.saved_in.is_none()));
         assert!(fleet.up().any(|node| node.has(lost_row)), "a dry run changes nothing");
 
-        // The mesh's leader adds all members to Raft, and returns their votes.
-        let add_members = async {
-            until("the kept node leads", || keeper.last_resolution().is_some() && keeper.leadership().borrow().me)
-                .await;
-            for member in keeper.cluster().members().values().filter(|member| member.id != kept) {
-                keeper.add_learner(member.id, member.mesh.to_string()).await.unwrap();
-            }
-        };
-        let (resolution, ()) = tokio::join!(keeper.resolve_histories(Authorship::default(), false), add_members);
-        let resolution = resolution.unwrap();
+        let resolution = keeper.resolve_histories(Authorship::default(), false).await.unwrap();
         assert_eq!(resolution.differences.len(), if keeps_learner { voters } else { 1 });
         for other in &resolution.differences {
             let [first, _] = &other.revisions[..] else { panic!("two revisions, not {:?}", other.revisions) };
@@ -130,6 +121,11 @@ async fn either_history_can_be_kept_and_the_other_is_listed_and_saved() {
             let mut reader = backup::BackupReader::default();
             reader.feed(&fs::read(other.saved_in.as_ref().unwrap()).unwrap());
             assert!(reader.finish().unwrap().tables.to_toml().contains(lost_row));
+        }
+        // The mesh's leader adds all members to Raft, and returns their votes.
+        until("the kept node leads", || keeper.leadership().borrow().me).await;
+        for member in keeper.cluster().members().values().filter(|member| member.id != kept) {
+            keeper.add_learner(member.id, member.mesh.to_string()).await.unwrap();
         }
         all_hold_the_same(&fleet).await;
         until("no conflict is left", || fleet.up().all(|node| node.handle.conflicting_members().is_empty())).await;
