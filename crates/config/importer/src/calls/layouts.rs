@@ -121,10 +121,13 @@ impl CdrLayout {
     /// Finds the layout of the table that begins in `head`, and completes `profile` with its columns.
     pub(super) fn recognise(head: &[u8], fields: &'static [FieldSpec], profile: &mut ImportOptions) -> Option<Self> {
         let mut mapper = ColumnMapper::new(fields, profile);
-        if let Some(line) = first_records(head, b',', 1).first()
-            && let Some(layout) = MASTER_FILE_LAYOUTS.iter().find(|layout| layout.fits(line))
-        {
-            return Some(layout.apply(&mut mapper));
+        // A spreadsheet may have changed the separator.
+        for separator in [b',', b';', b'\t'] {
+            if let Some(line) = first_records(head, separator, 1).first()
+                && let Some(layout) = MASTER_FILE_LAYOUTS.iter().find(|layout| layout.fits(line))
+            {
+                return Some(layout.apply(&mut mapper));
+            }
         }
         header_candidates(head).find_map(|line| {
             let headers: Vec<&str> = line.written().take(MAX_COLUMNS).collect();

@@ -161,7 +161,9 @@ impl SheetNoteReview {
                 format!("give the time zone with --timezone ZONE, or skip the note with {ignore}")
             }
             PricingAspect::Increment => {
-                format!("give the increments with --increment or --prefix-increment, then skip the note with {ignore}")
+                format!(
+                    "correct the rows that have an increment, give that of others with --increment or --prefix-increment, then skip the note with {ignore}"
+                )
             }
             PricingAspect::Blocking
             | PricingAspect::Origin

@@ -41,6 +41,7 @@ const ASTERISK: &str = "\
 #[test]
 fn asterisk_files_need_no_options() {
     assert_eq!(simulated(ASTERISK, &[]), ["acme>alpha-1 4930>5255 0+10000", "bolt> 4931>5257 40+4000"]);
+    assert_eq!(simulated(&ASTERISK.replace(',', "\t"), &[]), simulated(ASTERISK, &[]));
     let list = of_partner(ASTERISK);
     assert_eq!((list.calls.len(), list.unanswered), (2, 1));
     assert_eq!(Some(list.calls[0].time), date("2026-12-14T10:00:07Z"));
