@@ -113,7 +113,7 @@ macro_rules! convert {
 ($type:ty, Totals) => { $crate::convert_fields!($type, Totals, groups); };
 ($type:ty, TotalsGroup) => { $crate::convert_fields!($type, TotalsGroup, start key measures); };
 ($type:ty, TotalsKey) => { $crate::convert_fields!($type, TotalsKey, payer ingress_trunk vendor egress_trunk destination currency); };
-($type:ty, Measures) => { $crate::convert_fields!($type, Measures, attempts calls answered answered_calls effective_attempts effective_calls duration_ms pdd_ms pdd_count mos_hundredths mos_count charges billed_seconds revenue cost owed trunk_failures attempt_pdd_ms sell_named); };
+($type:ty, Measures) => { $crate::convert_fields!($type, Measures, attempts calls answered answered_calls effective_attempts effective_calls duration_ms pdd_ms pdd_count mos_hundredths mos_count charges billed_seconds revenue cost owed trunk_failures attempt_pdd_ms sell_named uncosted); };
 ($type:ty, LeaderRequest) => { $crate::convert_fields!($type, LeaderRequest, id part poll read_index propose apply roll_back commit_import stage_import discard_import edit add_learner set_voters remove_learner cluster ledger tokens fraud logins mail voicemail messaging receipts availability); };
 ($type:ty, LeaderReply) => { $crate::convert_fields!($type, LeaderReply, index error done revision edited cluster ledger tokens fraud messaging logins mail); };
 ($type:ty, LeaderRequestId) => { $crate::convert_fields!($type, LeaderRequestId, process number); };
@@ -245,7 +245,9 @@ macro_rules! convert {
 ($type:ty, ProbedPeer) => { $crate::convert_fields!($type, ProbedPeer, address transport); };
 ($type:ty, KeepDrained) => { $crate::convert_fields!($type, KeepDrained, ); };
 ($type:ty, RouteReport) => { $crate::convert_fields!($type, RouteReport, observations notices); };
-($type:ty, RouteObservation) => { $crate::convert_fields!($type, RouteObservation, trunk destination number customer is_answered pdd_ms talk_ms answer_ms ringing_ms); };
+($type:ty, RouteObservation) => { $crate::convert_fields!($type, RouteObservation, trunk destination number customer is_answered pdd_ms talk_ms answer_ms ringing_ms attempt choice); };
+($type:ty, RouteChoice) => { $crate::convert_fields!($type, RouteChoice, breakout rate_prefix drawn); };
+($type:ty, DrawnTrunk) => { $crate::convert_fields!($type, DrawnTrunk, trunk share was_chosen); };
 ($type:ty, AttemptNotice) => { $crate::convert_fields!($type, AttemptNotice, attempt stage numbers customer trunk is_suspected); };
 ($type:ty, VisitMessage) => { $crate::convert_fields!($type, VisitMessage, report verdict query audio); };
 ($type:ty, VisitReport) => { $crate::convert_fields!($type, VisitReport, call attempt venue caller elapsed_ms is_admitted round agents has_wrong_pin is_moderator is_muted is_mixed has_left action); };

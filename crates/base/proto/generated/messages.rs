@@ -1823,6 +1823,9 @@ pub struct Measures {
     /// Facts whose destination name is from the payer's own rate deck. Only then may the payer see the name.
     #[prost(uint64, tag = "19")]
     pub sell_named: u64,
+    /// Answered rows to a vendor that have no cost. Since protocol 24.
+    #[prost(uint64, tag = "20")]
+    pub uncosted: u64,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -4176,7 +4179,7 @@ pub struct RouteReport {
     pub notices: ::prost::alloc::vec::Vec<AttemptNotice>,
 }
 /// A result for route health.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RouteObservation {
     #[prost(string, tag = "1")]
     pub trunk: ::prost::alloc::string::String,
@@ -4199,6 +4202,35 @@ pub struct RouteObservation {
     pub answer_ms: u32,
     #[prost(uint32, tag = "9")]
     pub ringing_ms: u32,
+    /// A hash of the call and the attempt's number. Since protocol 24.
+    #[prost(fixed64, tag = "10")]
+    pub attempt: u64,
+    /// Set for the first attempt of a route that was sent. Since protocol 24.
+    #[prost(message, optional, tag = "11")]
+    pub choice: ::core::option::Option<RouteChoice>,
+}
+/// How a route chose its first trunk.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RouteChoice {
+    /// A hash of the destination that a buy deck names or prices; 0 without one.
+    #[prost(fixed64, tag = "1")]
+    pub breakout: u64,
+    /// That deck's prefix, as packed digits.
+    #[prost(fixed64, tag = "2")]
+    pub rate_prefix: u64,
+    /// The trunks among which the first was drawn at random; empty if there was no draw.
+    #[prost(message, repeated, tag = "3")]
+    pub drawn: ::prost::alloc::vec::Vec<DrawnTrunk>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrawnTrunk {
+    #[prost(string, tag = "1")]
+    pub trunk: ::prost::alloc::string::String,
+    /// The probability of going first, in hundredths of a percent.
+    #[prost(uint32, tag = "2")]
+    pub share: u32,
+    #[prost(bool, tag = "3")]
+    pub was_chosen: bool,
 }
 /// The progress of an attempt, for loop detection. All identifiers are hashes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -62,6 +62,7 @@ fn row(call: u64, attempt: u32) -> CdrRow {
         ingress_call_id: "a@x".into(),
         egress_call_id: "b@y".into(),
         deal: None,
+        route_choice: None,
         extension: call_record::Extension::default(),
     }
 }

@@ -51,6 +51,7 @@ fn row(call: u64, answered: bool) -> Box<CdrRow> {
         ingress_call_id: "a".into(),
         egress_call_id: "b".into(),
         deal: None,
+        route_choice: None,
         extension: call_record::Extension::default(),
     })
 }

@@ -27,7 +27,7 @@ macro_rules! measures {
         pub(crate) const TOTALS_SUM_COLUMNS: &[&str] = &[$(stringify!($count),)* $(concat!(stringify!($amount), "_micros"),)*];
 
         /// The values for [`TOTALS_SUM_COLUMNS`].
-        pub(crate) fn measure_values(Measures { $($count,)* $($amount,)* }: Measures) -> Vec<i64> {
+        pub(crate) fn measure_values(Measures { $($count,)* $($amount,)* uncosted: _ }: Measures) -> Vec<i64> {
             vec![$($count.cast_signed(),)* $($amount.0,)*]
         }
 
@@ -37,6 +37,8 @@ macro_rules! measures {
             Some(Measures {
                 $($count: values.next()?.parse().ok()?,)*
                 $($amount: Amount(values.next()?.parse().ok()?),)*
+                // A further column would stop a sink whose role may not alter its tables.
+                uncosted: 0,
             })
         }
     };

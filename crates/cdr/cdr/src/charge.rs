@@ -251,6 +251,16 @@ impl Cdr {
             && !matches!(self.get(Column::Reason), "answered too late" | "answer not used")
     }
 
+    /// Whether a vendor has carried a conversation for which it has no rate, so that its cost is unknown.
+    #[must_use]
+    pub fn is_uncosted(&self) -> bool {
+        self.is_answered()
+            && self.get(Column::BuyAmount).is_empty()
+            && !self.get(Column::EgressTrunk).is_empty()
+            && matches!(self.get(Column::Direction), "outbound" | "forwarded")
+            && !matches!(self.get(Column::Emergency), "call" | "test")
+    }
+
     /// The subscribers' numbers that the charges name besides those in [`crate::NUMBER_COLUMNS`].
     #[must_use]
     pub fn charged_numbers(&self) -> Vec<String> {

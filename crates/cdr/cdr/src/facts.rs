@@ -56,6 +56,7 @@ macro_rules! measures {
     ($($(#[$doc:meta])* $field:ident: $type:ty,)*) => {
         /// Counts and sums over CDR rows. Ratios are computed from them only at the end.
         #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+        #[serde(default)]
         pub struct Measures {
             $($(#[$doc])* pub $field: $type,)*
         }
@@ -107,6 +108,8 @@ measures! {
     attempt_pdd_ms: u64,
     /// Facts whose destination name is from the payer's own rate deck. Only then may the payer see the name.
     sell_named: u64,
+    /// Rows that [lack a cost](Cdr::is_uncosted).
+    uncosted: u64,
 }
 
 impl Measures {
@@ -231,6 +234,7 @@ fn traffic(row: &Cdr) -> Measures {
         trunk_failures: is_trunk_failure.into(),
         attempt_pdd_ms: attempt_pdd_ms.unwrap_or(0),
         sell_named,
+        uncosted: row.is_uncosted().into(),
         ..Measures::default()
     }
 }

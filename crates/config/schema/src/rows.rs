@@ -80,7 +80,7 @@ pub use queue::{Distribution, Queue, Room};
 pub use recording::Recording;
 pub use rounding::{Round, Rounding};
 pub use schedule::{RowAction, Schedule, ScheduledChange};
-pub use screen::{Emergency, Redress, Screen};
+pub use screen::{Emergency, NumberLength, Redress, Screen};
 pub use self_service::SelfService;
 pub use short_calls::ShortCalls;
 pub use steering::{RoutePolicy, Steering};

@@ -108,6 +108,7 @@ impl ChargeReader<'_> {
                 row.get(Column::EgressAccount) == self.account
                     && row.get(Column::BuyAmount).is_empty()
                     && matches!(row.get(Column::Direction), "outbound" | "forwarded")
+                    && !matches!(row.get(Column::Emergency), "call" | "test")
             }
         }
     }

@@ -39,6 +39,7 @@ impl AccountSnapshot<'_> {
             closing += entry.amount;
         }
         Ok(Statement {
+            calls_without_cost: None,
             account: self.account.name.to_string(),
             currency: self.account.currency.to_string(),
             timezone: self.timezone(),

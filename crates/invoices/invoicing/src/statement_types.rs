@@ -25,6 +25,9 @@ pub struct Statement {
     pub call_count: u64,
     /// Their billed seconds.
     pub billed_seconds: u64,
+    /// Of a vendor: its answered calls that had no rate, and so are in no amount.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calls_without_cost: Option<u64>,
     /// The balance at the start of the first day.
     #[schemars(extend("format" = "decimal"))]
     pub opening_balance: String,

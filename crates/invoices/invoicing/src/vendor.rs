@@ -45,8 +45,10 @@ impl AccountSnapshot<'_> {
             rate: group.rate.map(|rate| rate.normalize().to_string()),
             amount: self.shown(usage.amount),
         });
+        let mut balance = self.statement_with(period, sums.total())?;
+        balance.calls_without_cost = (sums.unpriced > 0).then_some(sums.unpriced);
         Ok(VendorStatement {
-            balance: self.statement_with(period, sums.total())?,
+            balance,
             late: self.shown(Money::ZERO),
             destinations: destinations.collect(),
             ..VendorStatement::default()

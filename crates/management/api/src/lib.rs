@@ -105,7 +105,10 @@ pub use reconciliation::{ReconcileQuery, Reconciliation, ReconciliationDifferenc
 pub use recordings::{Recording, RecordingChange, RecordingGap};
 pub use rejections::{RejectedSource, Rejections};
 pub use reports::{Report, ReportQuery, ReportRow};
-pub use route_health::{FalseAnswer, FalseAnswers, FalseAnswersQuery, RouteHealth, RouteHealthList, RouteHealthQuery};
+pub use route_health::{
+    FalseAnswer, FalseAnswerDestination, FalseAnswers, FalseAnswersQuery, RouteHealth, RouteHealthList,
+    RouteHealthQuery,
+};
 pub use rows::{Changed, ChangedRow, Changes, Entries, MAX_ROW_CHANGES_PER_REQUEST, RowAction, RowChange};
 pub use test_call::{EchoTest, EchoTests, GatewayTest, TestCheck, TestVerdict};
 pub use test_call::{IncomingAudio, OutgoingAudio, TestAudio, TestCall, TestCallReport};

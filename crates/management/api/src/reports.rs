@@ -119,6 +119,8 @@ row! {
     profit: String,
     /// The profit in percent of the revenue.
     margin: f64,
+    /// Answered calls whose vendor had no rate, so that the profit is too high. It is absent if there are none.
+    calls_without_cost: u64,
     /// Attempts on which the trunk timed out, or responded with 408 or 5xx.
     failures: u64,
     /// The time in service, in percent of the time that was measured.

@@ -16,6 +16,10 @@ pub struct RouteHealthQuery {
 pub struct RouteHealthList {
     /// The routes of up to 200 destinations: first those with trouble, then the busiest.
     pub routes: Vec<RouteHealth>,
+    /// The parts of those destinations that a rate deck names or prices by themselves, where a trunk is not healthy.
+    /// Their figures count only first attempts.
+    #[serde(default)]
+    pub breakouts: Vec<RouteHealth>,
     /// There are further destinations.
     pub more: bool,
 }
@@ -23,8 +27,11 @@ pub struct RouteHealthList {
 /// One trunk for one destination. In the figures, a call's weight halves every 15 minutes.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RouteHealth {
-    /// The route's prefix, or the country code.
+    /// The route's prefix, or the country code. For a breakout, the deck's prefix of its last call.
     pub prefix: String,
+    /// A breakout's name in the rate deck.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub destination: Option<String>,
     /// The destination's country.
     pub country: String,
     /// The egress trunk.
@@ -43,8 +50,14 @@ pub struct RouteHealth {
     pub pdd_seconds: Option<f32>,
     /// `healthy`, `unused`, `compared`, `failing`, `false_answers`, `misses_limit`, `capped`, `pinned` or `blocked`.
     pub state: String,
-    /// Why the trunk is demoted, and until when.
+    /// Why the trunk is compared or demoted.
     pub reason: Option<String>,
+    /// The conversations that such a trunk is expected to deliver, in percent of those of a healthy one.
+    #[serde(default)]
+    pub delivery: Option<f32>,
+    /// The probability that it has a fault, in percent.
+    #[serde(default)]
+    pub fault_probability: Option<f32>,
 }
 
 /// Selects the calls of a claim.
@@ -61,15 +74,37 @@ pub struct FalseAnswersQuery {
     pub until: Option<String>,
 }
 
-/// A trunk's calls that look falsely answered.
+/// A trunk's short calls to the destinations where it has far more of them than other trunks.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct FalseAnswers {
     /// All its answered calls in the range.
     pub answered: u64,
-    /// The vendor's charges for `calls`, by currency.
+    /// The vendor's charges for all of `calls`, by currency. The amount to claim is in `destinations`.
     pub cost: std::collections::BTreeMap<String, String>,
     /// The calls, oldest first.
     pub calls: Vec<FalseAnswer>,
+    /// Those destinations. It is empty if the comparison shows no false answers.
+    #[serde(default)]
+    pub destinations: Vec<FalseAnswerDestination>,
+}
+
+/// The comparison of a trunk's first attempts to one destination with those of the other trunks.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct FalseAnswerDestination {
+    /// The route's prefix, or the country code.
+    pub prefix: String,
+    /// The trunk's first attempts.
+    pub attempts: u64,
+    /// A call is short if it lasts less than this.
+    pub short_seconds: u32,
+    /// Its short calls.
+    pub short_calls: u64,
+    /// How many more that is than other trunks have for the same customers.
+    pub excess_calls: u64,
+    /// The charges for that many of its short calls, by currency. This is the amount to claim.
+    pub excess_cost: std::collections::BTreeMap<String, String>,
+    /// The confidence that the excess is not chance, in percent.
+    pub confidence: f64,
 }
 
 /// One call of a claim. It has nothing that the vendor does not know already.
@@ -87,6 +122,6 @@ pub struct FalseAnswer {
     pub duration_ms: u32,
     /// The vendor's charge.
     pub cost: String,
-    /// `no ringing` or `uniform answer time`.
+    /// `no ringing`, `uniform answer time`, or else `short call`.
     pub sign: String,
 }

@@ -108,6 +108,9 @@ pub async fn report(
         for (row, time) in shown.rows.iter_mut().chain(&mut shown.totals).zip(times.into_iter().flatten()) {
             outages::show(row, time);
         }
+        if shown.rows.iter().chain(&shown.totals).any(|row| row.calls_without_cost.is_some()) {
+            shown.columns.push("calls_without_cost".to_owned());
+        }
         Ok(shown)
     })
     .await
@@ -365,6 +368,7 @@ fn figures(kind: Sums, figures: &TrafficFigures) -> ReportRow {
             cost: Some(sums.cost.to_string()),
             profit: Some(figures.profit().to_string()),
             margin: figures.margin(),
+            calls_without_cost: (sums.uncosted > 0).then_some(sums.uncosted),
             ..none
         },
         Sums::Availability => ReportRow {

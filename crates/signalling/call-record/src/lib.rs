@@ -154,6 +154,9 @@ pub struct CdrRow {
     /// that does not include this field, so code that stores a row appends it separately.
     #[serde(skip)]
     pub deal: Option<Arc<LegRating>>,
+    /// For route health: how the trunk was chosen, if this is the first attempt of its route. It is not stored.
+    #[serde(skip)]
+    pub route_choice: Option<Arc<proto::RouteChoice>>,
     /// The fields added after the fixed field order of stored rows was frozen. Stored last, after `deal`.
     #[serde(skip)]
     pub extension: Extension,

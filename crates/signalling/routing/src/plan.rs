@@ -190,6 +190,7 @@ impl PlannedAttempts {
             ported: None,
             member: None,
             max_attempts: None,
+            route_choice: None,
         });
         Self { attempts: [attempt].into_iter().collect(), ..Self::default() }
     }
@@ -317,6 +318,13 @@ impl fmt::Display for AttemptTarget {
 #[derive(Clone, Debug)]
 pub struct Attempt(AttemptDetails);
 
+impl Attempt {
+    /// Removes [`AttemptDetails::route_choice`], which belongs to the first attempt that is really sent.
+    pub const fn take_route_choice(&mut self) -> Option<Arc<crate::health::RouteChoice>> {
+        self.0.route_choice.take()
+    }
+}
+
 impl std::ops::Deref for Attempt {
     type Target = AttemptDetails;
 
@@ -351,6 +359,8 @@ pub struct AttemptDetails {
     pub member: Option<Arc<RingGroupMember>>,
     /// The route's limit on attempts. It is not checkpointed.
     pub max_attempts: Option<u32>,
+    /// For route health: how the route chose this attempt as its first. It is not checkpointed.
+    pub route_choice: Option<Arc<crate::health::RouteChoice>>,
 }
 
 /// One member of a ring group. Its attempts are consecutive, and are alternatives to each other.

@@ -182,6 +182,12 @@ impl View {
         })
     }
 
+    /// The rate by which route health tells the destination of `number` from the rest of its country.
+    #[must_use]
+    pub fn find_breakout_rate(&self, number: Prefix, at: Wall) -> Option<Price> {
+        self.market.find_most_specific_rate(number, at)
+    }
+
     /// Whether a trunk or SIP user belongs to a wholesale partner.
     #[must_use]
     pub fn is_carrier(&self, party: CallOrigin<'_>) -> bool {

@@ -37,6 +37,9 @@ table! {
         redress: Option<Box<Redress>> = nested().optional().since(12),
         /// Emergency numbers, written as `[[screen.emergency]]`.
         emergency: Vec<Emergency> = tables("emergency numbers"),
+        /// The valid lengths of called numbers, written as `[[screen.length]]`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        length: Vec<NumberLength> = tables("number lengths").since(24),
     }
 }
 
@@ -53,6 +56,22 @@ table! {
         tel: Option<E164> = PHONE_NUMBER_SYNTAX.optional(),
         /// An email address.
         email: Option<Name> = TEXT_SYNTAX.read_by(email).optional(),
+    }
+}
+
+table! {
+    /// The [valid lengths](../routing/wholesale.md#number-lengths) of the international numbers with a prefix. A plan
+    /// rejects any other with 484. The longest prefix applies.
+    #[section(heading = "`[[screen.length]]`")]
+    #[check(check_length)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct NumberLength {
+        /// The leading digits, with the country code. If empty, it applies to all numbers.
+        prefix: Prefix = PREFIX_SYNTAX.required(),
+        /// The fewest digits, with the country code.
+        min_digits: u32 = number(1..=15).required(),
+        /// The most digits.
+        max_digits: u32 = number(1..=15).required(),
     }
 }
 
@@ -108,6 +127,21 @@ const fn callback_minutes() -> u32 {
 fn check_emergency(row: &Emergency, fields: &FieldReader<'_, '_>) {
     if row.number.is_empty() || row.trunks.is_empty() {
         fields.wrong("number", "an emergency number needs digits and at least one trunk", "write both");
+    }
+}
+
+fn check_length(row: &NumberLength, fields: &FieldReader<'_, '_>) {
+    if row.max_digits < row.min_digits {
+        fields.wrong("max_digits", "`max_digits` is below `min_digits`", "raise it, or lower `min_digits`");
+    } else if (row.max_digits as usize) < row.prefix.len() {
+        fields.wrong(
+            "max_digits",
+            "`max_digits` is less than the prefix has",
+            "count all digits, with the country code",
+        );
+    }
+    if row.prefix.symbols().next() == Some(b'0') {
+        fields.wrong("prefix", "no international number begins with 0", "begin with the country code");
     }
 }
 

@@ -61,6 +61,10 @@ table! {
         commitment_minutes: Option<u32> = number(1..=2_000_000_000).optional().since(21).provider_only(),
         /// Routes skip the trunk once it has carried these minutes in a month.
         cap_minutes: Option<u32> = number(1..=2_000_000_000).optional().since(21).provider_only(),
+        /// Routes skip the trunk once it has carried these minutes in a day.
+        daily_cap_minutes: Option<u32> = number(1..=2_000_000_000).optional().since(24).provider_only(),
+        /// Whether the commitment also draws calls that cost more than their customer pays.
+        commitment_at_loss: bool = BOOLEAN_SYNTAX.or(false).since(24).provider_only(),
         /// Destinations for which the trunk goes first, whatever its cost and health. At most 1,000.
         pinned_prefixes: Vec<Prefix> = PREFIX_LIST_SYNTAX.set().at_most(1_000, "write routes instead").since(21).provider_only(),
         /// Destinations for which routes skip the trunk. At most 1,000.
@@ -73,7 +77,7 @@ impl Steering {
     /// Whether the trunk's minutes must be counted.
     #[must_use]
     pub const fn counts_minutes(&self) -> bool {
-        self.commitment_minutes.is_some() || self.cap_minutes.is_some()
+        self.commitment_minutes.is_some() || self.cap_minutes.is_some() || self.daily_cap_minutes.is_some()
     }
 
     /// The pinned prefix that covers `number`.
@@ -92,6 +96,11 @@ impl Steering {
 fn check_steering(row: &Steering, fields: &FieldReader<'_, '_>) {
     if row.commitment_minutes.zip(row.cap_minutes).is_some_and(|(commitment, cap)| cap < commitment) {
         fields.wrong("cap_minutes", "the cap is below `commitment_minutes`", "raise the cap, or lower the commitment");
+    }
+    let longest_month_minutes = row.daily_cap_minutes.map(|cap| cap.saturating_mul(31));
+    if row.commitment_minutes.zip(longest_month_minutes).is_some_and(|(commitment, most)| most < commitment) {
+        let what = "a month of `daily_cap_minutes` is below `commitment_minutes`";
+        fields.wrong("daily_cap_minutes", what, "raise the cap, or lower the commitment");
     }
     if let Some(both) = row.pinned_prefixes.iter().find(|prefix| row.blocked_prefixes.contains(prefix)) {
         fields.wrong("blocked_prefixes", &format!("\"{both}\" is both pinned and blocked"), "remove one of them");

@@ -62,7 +62,7 @@ pub(crate) struct ReportArguments {
     pub reach: ClientArgs,
 }
 
-const REPORT_COLUMNS: [text_table::Column; 40] = [
+const REPORT_COLUMNS: [text_table::Column; 41] = [
     ("HOUR", "hour"),
     ("DAY", "day"),
     ("MONTH", "month"),
@@ -88,6 +88,7 @@ const REPORT_COLUMNS: [text_table::Column; 40] = [
     ("COST", "cost"),
     ("PROFIT", "profit"),
     ("MARGIN%", "margin"),
+    ("NO COST", "calls_without_cost"),
     ("FAILURES", "failures"),
     ("AVAILABILITY%", "availability"),
     ("DOWN SECONDS", "downtime_seconds"),

@@ -134,6 +134,9 @@ fn print_vendor(VendorStatement { balance, closed, late, cost, difference, desti
     }
     let (account, currency) = (&balance.account, &balance.currency);
     print_line(&format!("{account} should invoice {cost} {currency} for {} minutes", minutes(balance.billed_seconds)));
+    if let Some(calls) = balance.calls_without_cost {
+        print_line(&format!("answered calls that had no buy rate, and are in no figure above: {calls}"));
+    }
     if cost != balance.calls.trim_start_matches('-') {
         print_line("that includes all re-ratings of these days, also those posted in a later period");
     }

@@ -118,7 +118,13 @@ pub(crate) async fn vendor_statement(cx: &Cx, account: &str) -> Markup {
             }
         }
     };
-    html! { (ui::card("Vendor statement", statement_table(&netting.vendor))) (ui::card("Netting", table)) }
+    html! {
+        @if let Some(calls) = netting.vendor.calls_without_cost {
+            (ui::notice(ui::StatusColour::Warn, format!("Answered calls that had no buy rate, and are not in the statement: {calls}")))
+        }
+        (ui::card("Vendor statement", statement_table(&netting.vendor)))
+        (ui::card("Netting", table))
+    }
 }
 
 fn statement_table(statement: &invoicing::Statement) -> Markup {

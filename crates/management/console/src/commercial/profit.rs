@@ -113,9 +113,13 @@ fn stats(total: &ReportRow) -> Markup {
     let tone = if float(total.profit.as_ref()) < 0.0 { StatusColour::Bad } else { StatusColour::Good };
     let margin = total.margin.map(|margin| format!("A margin of {margin:.1} %")).unwrap_or_default();
     let minutes = ui::grouped(&format!("{:.0}", total.billed_minutes.unwrap_or_default()));
+    let (cost_note, cost_tone) = match total.calls_without_cost {
+        Some(calls) => (format!("Without {} calls that had no rate", ui::count(calls)), StatusColour::Warn),
+        None => ("What vendors charge".to_owned(), StatusColour::Neutral),
+    };
     ui::stats(html! {
         (ui::stat("Revenue", money(&total.revenue), "From calls, less bundle credits, without fees", StatusColour::Neutral))
-        (ui::stat("Cost", money(&total.cost), "What vendors charge", StatusColour::Neutral))
+        (ui::stat("Cost", money(&total.cost), cost_note, cost_tone))
         (ui::stat("Profit", money(&total.profit), margin, tone))
         (ui::stat(
             "Charged calls",

@@ -4,7 +4,7 @@ use crate::change::Change;
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply, segment};
-use api::{FalseAnswersQuery, Problem, RouteHealth, RouteHealthQuery, Scope};
+use api::{FalseAnswerDestination, FalseAnswersQuery, Problem, RouteHealth, RouteHealthQuery, Scope};
 use control::routes::route_health;
 use maud::html;
 use schema::{Prefix, RowKey};
@@ -13,21 +13,26 @@ use serde_json::json;
 pub(super) async fn page(cx: Cx) -> Reply {
     let query = RouteHealthQuery { prefix: cx.value("prefix").map(str::to_owned) };
     let found = route_health::list(&cx.view(), &cx.control().quality(), &query)?;
-    let figures = ["Price", "Recent attempts", "Share", "ASR", "ACD", "PDD"].map(Column::number);
-    let columns = ["Destination", "Trunk"]
-        .map(Column::text)
-        .into_iter()
-        .chain(figures)
-        .chain([Column::text("State"), Column::actions()]);
-    let list = List::new("routes", columns)
+    let list = List::new("routes", columns())
         .empty("No calls to show", "Calls are measured once a routing plan has health turned on.")
         .render(&cx, found.routes.iter().map(|route| cells(&cx, route)))?;
+    let breakouts = List::new("breakouts", columns()).render(&cx, found.breakouts.iter().map(|it| cells(&cx, it)))?;
     let body = html! {
         (ui::filters(&cx, "Show", Field::text(&cx, "prefix", "Prefix").placeholder("233")))
         @if found.more { (ui::notice(StatusColour::Neutral, "Only the busiest destinations are shown. Enter a prefix for others.")) }
+        @if !found.breakouts.is_empty() { (ui::card("Breakouts with a suspected or demoted trunk", breakouts)) }
         (ui::card("Recent calls by destination", list))
     };
     cx.page("Vendors", body)
+}
+
+fn columns() -> impl Iterator<Item = Column> {
+    let figures = ["Price", "Recent attempts", "Share", "ASR", "ACD", "PDD"].map(Column::number);
+    ["Destination", "Trunk"]
+        .map(Column::text)
+        .into_iter()
+        .chain(figures)
+        .chain([Column::text("State"), Column::actions()])
 }
 
 fn cells(cx: &Cx, route: &RouteHealth) -> Vec<Cell> {
@@ -56,7 +61,7 @@ fn cells(cx: &Cx, route: &RouteHealth) -> Vec<Cell> {
     };
     let seconds = |value: Option<f32>| value.map_or_else(Cell::none, |value| Cell::number(value).unit("s"));
     vec![
-        Cell::text(format!("{} {}", route.prefix, route.country)),
+        Cell::text(format!("{} {}", route.prefix, route.destination.as_ref().unwrap_or(&route.country))),
         Cell::text(&route.trunk).link(format!("/trunks/{}", segment(&route.trunk))),
         route
             .price
@@ -108,7 +113,12 @@ pub(super) async fn false_answers(cx: Cx) -> Reply {
             Cell::number(&call.cost),
         ]
     });
-    let list = List::new("calls", columns).empty("No such calls", "Choose another range.").render(&cx, rows)?;
+    let list = List::new("calls", columns)
+        .empty("No false answers", "The trunk has no more short calls than the others, or there are none to compare.")
+        .render(&cx, rows)?;
+    let figures = ["First attempts", "Short calls", "More than on other trunks", "To claim", "Confidence"];
+    let columns = [Column::text("Prefix")].into_iter().chain(figures.map(Column::number));
+    let excesses = List::new("destinations", columns).render(&cx, claim.destinations.iter().map(excess_cells))?;
     let body = html! {
         (ui::filters(&cx, "Show", html! {
             (Field::text(&cx, "prefix", "Prefix"))
@@ -116,10 +126,27 @@ pub(super) async fn false_answers(cx: Cx) -> Reply {
             (Field::date(&cx, "until", "Before (UTC)"))
         }))
         (ui::stats(html! {
-            (ui::stat("Calls", claim.calls.len(), format!("Of {} answered", claim.answered), StatusColour::Neutral))
-            @for (currency, cost) in &claim.cost { (ui::stat("Cost", cost, currency, StatusColour::Neutral)) }
+            (ui::stat("Short calls", claim.calls.len(), format!("Of {} answered", claim.answered), StatusColour::Neutral))
+            @for excess in &claim.destinations {
+                @for (currency, cost) in &excess.excess_cost {
+                    (ui::stat(format!("To claim for {}", excess.prefix), cost, currency, StatusColour::Neutral))
+                }
+            }
         }))
-        (ui::card("Calls that look falsely answered", list))
+        @if !claim.destinations.is_empty() { (ui::card("Excess of short calls", excesses)) }
+        (ui::card("Short calls to those destinations", list))
     };
     cx.page(format!("False answers of {}", cx.param("name")), body)
+}
+
+fn excess_cells(excess: &FalseAnswerDestination) -> Vec<Cell> {
+    let costs: Vec<String> = excess.excess_cost.iter().map(|(currency, cost)| format!("{cost} {currency}")).collect();
+    vec![
+        Cell::mono(&excess.prefix),
+        Cell::number(excess.attempts),
+        Cell::number(excess.short_calls).unit(format!("under {} s", excess.short_seconds)),
+        Cell::number(excess.excess_calls),
+        Cell::text(costs.join(", ")),
+        Cell::percent(Some(excess.confidence)),
+    ]
 }

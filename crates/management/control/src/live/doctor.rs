@@ -1,5 +1,6 @@
 //! `tandem doctor`: collects what each node finds by itself, and compares the nodes.
 
+mod costs;
 mod links;
 
 use super::Control;
@@ -53,7 +54,12 @@ impl Control {
         findings.extend(self.essential_calls.findings(&self.parts.tables).await);
         // The author of a change is warned, but a customer or a program may have made it.
         let view = self.parts.tables.view();
-        findings.extend(wholesale(&view, crate::plane::ControlPlane::cdr_store(self).is_some()));
+        let store = crate::plane::ControlPlane::cdr_store(self);
+        findings.extend(wholesale(&view, store.is_some()));
+        if let Some(store) = store {
+            let view = Arc::clone(&view);
+            findings.extend(blocking(move || costs::check_costs(&*store, &view, supervise::now().wall)).await);
+        }
         for (name, why) in blocking(move || view.tables().failing_schedules()).await {
             let what = format!("schedule {name} would fail: {why}");
             findings.push(Warning.finding("schedules", what, "change or cancel the schedule"));

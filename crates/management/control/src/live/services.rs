@@ -118,6 +118,7 @@ impl Services {
         ];
         local.extend(voicemail);
         local.extend(fraud::services(control));
+        local.push(route_health_service(control, &node.options().data_dir));
         local.push(outages::service(control, &node.options().data_dir));
         local.extend(sinks(control, options.sinks, options.search_sink).map_err(io::Error::other)?);
         local.extend(settings::services(control));
@@ -159,4 +160,13 @@ fn sinks(control: &Control, sinks: &[SinkConfig], search_sink: Option<&str>) -> 
         control.external_store.get_or_init(|| store);
     }
     Ok(services)
+}
+
+fn route_health_service(control: &Control, data_dir: &std::path::Path) -> ServiceSpec {
+    let health = Arc::clone(&control.parts.trunks.quality.health);
+    crate::routes::health_file::restore(&health, data_dir);
+    ServiceSpec::new("route_health", (health, data_dir.to_owned()), |state| async move {
+        let (health, data_dir) = &*state;
+        crate::routes::health_file::save_periodically(health, data_dir).await;
+    })
 }

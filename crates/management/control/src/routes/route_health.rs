@@ -1,107 +1,154 @@
-//! Route health for operators: destinations against vendors, metrics, and claims for false answers.
+//! Route health for operators: destinations against vendors, and metrics.
 
-use crate::cdr_search::problem;
-use crate::plane::ControlPlane;
-use crate::reports::{REPORT_SLOTS, times, with_store};
+pub use super::false_answers::false_answers;
+
+use super::false_answers::parse_prefix;
 use crate::sample::MetricSample;
-use api::{FalseAnswer, FalseAnswers, FalseAnswersQuery, Problem, RouteHealth, RouteHealthList, RouteHealthQuery};
-use cdr::{Cdr, Column, Filter, OutcomeFilter};
+use api::{Problem, RouteHealth, RouteHealthList, RouteHealthQuery};
 use primitives::clock::Wall;
-use routing::health::{CallTimes, DestinationHealthReport, FalseAnswerDetector, HealthVerdict};
+use routing::health::{HealthState, HealthVerdict, RouteHealthReport, TrunkHealthReport};
 use routing::{CarrierRuntimeState, View};
-use schema::{Country, Name, Prefix};
+use schema::{Country, Name, Prefix, Trunk};
 use std::collections::{BTreeMap, BTreeSet};
 
 const MAX_ROUTE_HEALTH_DESTINATIONS: usize = 200;
-/// The most calls in one claim, and the most CDRs that are read for it.
-const MAX_FALSE_ANSWER_CLAIM_CALLS: usize = 50_000;
-const MAX_FALSE_ANSWER_SCANNED_CDRS: u64 = 5_000_000;
-
-fn prefix(text: Option<&str>) -> Result<Prefix, Problem> {
-    let invalid = |_| Problem::parameter("prefix", "the prefix is not a number").hint("write digits, such as 233");
-    text.unwrap_or_default().trim().trim_start_matches('+').parse().map_err(invalid)
-}
 
 /// The destinations that have had calls, each with all its trunks.
 ///
 /// # Errors
 /// The prefix is invalid.
 pub fn list(view: &View, quality: &CarrierRuntimeState, query: &RouteHealthQuery) -> Result<RouteHealthList, Problem> {
-    let (now, wanted) = (api::now(), prefix(query.prefix.as_deref())?);
+    let now = api::now();
+    let wanted = parse_prefix(query.prefix.as_deref())?;
     let mut all = Vec::from_iter(quality.health.reports(now).filter(|(it, _)| wanted.begins(*it) || it.begins(wanted)));
-    let is_healthy = |report: &DestinationHealthReport| {
-        report.trunks.iter().all(|it| !matches!(it.2, Some(HealthVerdict::Demoted(..))))
-    };
-    all.sort_by(|(_, a), (_, b)| is_healthy(a).cmp(&is_healthy(b)).then(attempts(b).total_cmp(&attempts(a))));
-    let routes = all
-        .iter()
-        .take(MAX_ROUTE_HEALTH_DESTINATIONS)
-        .flat_map(|(prefix, report)| routes(view, quality, now, *prefix, report));
-    Ok(RouteHealthList { routes: routes.collect(), more: all.len() > MAX_ROUTE_HEALTH_DESTINATIONS })
-}
-
-fn attempts(report: &DestinationHealthReport) -> f32 {
-    report.trunks.iter().map(|(_, sample, _)| sample.answers.count).sum()
-}
-
-fn routes(
-    view: &View,
-    quality: &CarrierRuntimeState,
-    now: Wall,
-    prefix: Prefix,
-    report: &DestinationHealthReport,
-) -> Vec<RouteHealth> {
-    let (mut names, mut verdicts) = (BTreeSet::<&Name>::from_iter(report.trunks.iter().map(|it| &it.0)), Vec::new());
-    for (trunks, policy) in view.routes_to(report.number) {
-        names.extend(trunks.iter().map(|item| &item.trunk));
-        verdicts.extend(quality.health.verdicts(now, prefix, report.customer, &policy));
-    }
-    let tenths = |value: f32| (value * 10.0).round() / 10.0;
-    let route = |trunk: &std::sync::Arc<schema::Trunk>| {
-        let (sample, overall) =
-            report.trunks.iter().find(|it| it.0 == trunk.name).map(|it| (it.1, it.2)).unwrap_or_default();
-        let verdict = verdicts.iter().find(|it| it.0 == trunk.name).map(|it| it.1).or(overall);
-        let minutes = quality.volumes.of(&trunk.name, now).map_or(0, |volume| volume.minutes);
-        let state = match trunk.steering() {
-            Some(terms) if terms.block(prefix).is_some() => "blocked",
-            Some(terms) if terms.cap_minutes.is_some_and(|cap| minutes >= cap.into()) => "capped",
-            Some(terms) if terms.pin(prefix).is_some() => "pinned",
-            Some(_) | None => {
-                verdict.map_or(if sample.answers.count > 0.0 { "healthy" } else { "unused" }, HealthVerdict::name)
-            }
-        };
-        let price = |deck: &Name| {
-            Some(format!(
-                "{} {}",
-                view.price(deck, report.number, now).filter(|it| !it.closed)?.rate.normalize(),
-                view.deck(deck)?.head.currency
-            ))
-        };
-        RouteHealth {
-            prefix: prefix.to_string(),
-            country: Country::of(report.number).map_or("", Country::name).to_owned(),
-            trunk: trunk.name.to_string(),
-            price: trunk.egress.as_ref().and_then(|egress| price(egress.buy_deck.as_ref()?)),
-            attempts: sample.answers.count.round(),
-            share: tenths(100.0 * sample.answers.count / attempts(report).max(f32::EPSILON)),
-            asr: sample.answers.value().map(|asr| tenths(asr * 100.0)),
-            acd_seconds: sample.talk.value().map(tenths),
-            pdd_seconds: sample.pdd.value().map(tenths),
-            state: state.to_owned(),
-            reason: verdict.filter(|verdict| verdict.name() == state).map(|verdict| verdict.to_string()),
+    all.sort_by(|(_, a), (_, b)| {
+        has_demotion(b).cmp(&has_demotion(a)).then(count_attempts(&b.trunks).total_cmp(&count_attempts(&a.trunks)))
+    });
+    let mut list = RouteHealthList { more: all.len() > MAX_ROUTE_HEALTH_DESTINATIONS, ..RouteHealthList::default() };
+    let mut breakout_count = 0;
+    for (route, report) in all.iter().take(MAX_ROUTE_HEALTH_DESTINATIONS) {
+        let busiest = report.breakouts.first().map_or(0, |breakout| breakout.breakout);
+        let whole = ShownDestination { view, quality, now, route: *route, report, breakout: busiest };
+        list.routes.extend(whole.list_trunks(*route, report.number, &report.trunks));
+        if report.breakouts.len() < 2 {
+            continue;
         }
-    };
-    let mut routes = Vec::from_iter(names.into_iter().filter_map(|name| view.trunk(name)).map(route));
-    routes.sort_by(|a, b| b.share.total_cmp(&a.share));
-    routes
+        for breakout in report.breakouts.iter().filter(|it| it.trunks.iter().any(|trunk| trunk.verdict.is_some())) {
+            if breakout_count == MAX_ROUTE_HEALTH_DESTINATIONS {
+                list.more = true;
+                break;
+            }
+            breakout_count += 1;
+            let prefix = breakout.rate_prefix;
+            let rate = view.find_breakout_rate(prefix, now);
+            let name = rate.map(|rate| rate.destination.as_str().to_owned()).filter(|name| !name.is_empty());
+            let part = ShownDestination { breakout: breakout.breakout, ..whole };
+            for row in part.list_trunks(prefix, prefix, &breakout.trunks) {
+                list.breakouts.push(RouteHealth { destination: name.clone(), ..row });
+            }
+        }
+    }
+    Ok(list)
 }
 
-/// The demoted destinations per trunk and reason.
+fn has_demotion(report: &RouteHealthReport) -> bool {
+    let mut trunks = report.breakouts.iter().flat_map(|breakout| &breakout.trunks);
+    trunks.any(|trunk| trunk.verdict.as_ref().is_some_and(HealthVerdict::is_demoted))
+}
+
+fn count_attempts(trunks: &[TrunkHealthReport]) -> f32 {
+    trunks.iter().map(|trunk| trunk.results.answers.count).sum()
+}
+
+fn round_to_tenths(value: f32) -> f32 {
+    (value * 10.0).round() / 10.0
+}
+
+/// A route, or one of its breakouts.
+#[derive(Clone, Copy)]
+struct ShownDestination<'a> {
+    view: &'a View,
+    quality: &'a CarrierRuntimeState,
+    now: Wall,
+    route: Prefix,
+    report: &'a RouteHealthReport,
+    breakout: u64,
+}
+
+impl ShownDestination<'_> {
+    /// The `measured` trunks and all others that a plan has for `number`, the busiest first.
+    fn list_trunks(&self, prefix: Prefix, number: Prefix, measured: &[TrunkHealthReport]) -> Vec<RouteHealth> {
+        let mut names = BTreeSet::<&Name>::from_iter(measured.iter().map(|it| &it.trunk));
+        let mut verdicts = Vec::new();
+        for (trunks, policy) in self.view.routes_to(number) {
+            names.extend(trunks.iter().map(|item| &item.trunk));
+            let health = &self.quality.health;
+            verdicts.extend(health.verdicts(self.now, self.route, self.breakout, self.report.customer, &policy));
+        }
+        let mut rows = Vec::new();
+        for trunk in names.into_iter().filter_map(|name| self.view.trunk(name)) {
+            let own = measured.iter().find(|it| it.trunk == trunk.name);
+            let results = own.map(|own| own.results).unwrap_or_default();
+            let of_plan = verdicts.iter().find(|(name, _)| *name == trunk.name).map(|(_, verdict)| *verdict);
+            let verdict = of_plan.or(own.and_then(|own| own.verdict));
+            let state = match (self.find_override(trunk, prefix), verdict) {
+                (Some(state), _) => state,
+                (None, Some(verdict)) => verdict.name(),
+                (None, None) if results.answers.count > 0.0 => "healthy",
+                (None, None) => "unused",
+            };
+            let estimate = verdict.filter(|verdict| !matches!(verdict.state, HealthState::MissesLimit(_)));
+            rows.push(RouteHealth {
+                prefix: prefix.to_string(),
+                destination: None,
+                country: Country::of(number).map_or("", Country::name).to_owned(),
+                trunk: trunk.name.to_string(),
+                price: self.show_price(trunk, number),
+                attempts: results.answers.count.round(),
+                share: round_to_tenths(100.0 * results.answers.count / count_attempts(measured).max(f32::EPSILON)),
+                asr: results.answers.value().map(|asr| round_to_tenths(asr * 100.0)),
+                acd_seconds: results.talk.value().map(round_to_tenths),
+                pdd_seconds: results.pdd.value().map(round_to_tenths),
+                state: state.to_owned(),
+                reason: verdict.filter(|verdict| verdict.name() == state).map(|verdict| verdict.to_string()),
+                delivery: estimate.map(|verdict| round_to_tenths(100.0 * verdict.delivery)),
+                fault_probability: estimate.map(|verdict| round_to_tenths(100.0 * verdict.fault_probability)),
+            });
+        }
+        rows.sort_by(|a, b| b.share.total_cmp(&a.share));
+        rows
+    }
+
+    /// The state of a trunk whose health does not decide.
+    fn find_override(&self, trunk: &Trunk, prefix: Prefix) -> Option<&'static str> {
+        let terms = trunk.steering()?;
+        let volume = self.quality.volumes.of(&trunk.name, self.now);
+        if terms.block(prefix).is_some() {
+            Some("blocked")
+        } else if volume.is_some_and(|volume| volume.find_reached_cap(terms, self.now).is_some()) {
+            Some("capped")
+        } else {
+            terms.pin(prefix).map(|_| "pinned")
+        }
+    }
+
+    fn show_price(&self, trunk: &Trunk, number: Prefix) -> Option<String> {
+        let deck = trunk.egress.as_ref()?.buy_deck.as_ref()?;
+        let price = self.view.price(deck, number, self.now).filter(|price| !price.closed)?;
+        Some(format!("{} {}", price.rate.normalize(), self.view.deck(deck)?.head.currency))
+    }
+}
+
+/// The routes and countries with a demotion, per trunk and reason.
 pub(crate) fn samples(quality: &CarrierRuntimeState) -> Vec<MetricSample> {
-    let mut counts = BTreeMap::<_, u32>::new();
-    for (trunk, _, verdict) in quality.health.reports(api::now()).flat_map(|(_, report)| report.trunks) {
-        if let Some(verdict @ HealthVerdict::Demoted(..)) = verdict {
-            *counts.entry((trunk, verdict.name())).or_default() += 1;
+    let mut counts = BTreeMap::<(Name, &str), u32>::new();
+    for (_, report) in quality.health.reports(api::now()) {
+        let mut demoted = BTreeSet::new();
+        for TrunkHealthReport { trunk, verdict, .. } in report.breakouts.into_iter().flat_map(|it| it.trunks) {
+            demoted.extend(verdict.filter(HealthVerdict::is_demoted).map(|verdict| (trunk, verdict.name())));
+        }
+        for key in demoted {
+            *counts.entry(key).or_default() += 1;
         }
     }
     counts
@@ -110,88 +157,4 @@ pub(crate) fn samples(quality: &CarrierRuntimeState) -> Vec<MetricSample> {
             MetricSample::new("tandem_routes_demoted", &[("trunk", &**trunk), ("reason", *reason)], f64::from(*count))
         })
         .collect()
-}
-
-/// A trunk's calls that look falsely answered, with their cost.
-///
-/// # Errors
-/// The trunk is unknown, the range is invalid or has too many calls, or the CDR history is off.
-pub async fn false_answers(
-    control: &dyn ControlPlane,
-    view: &View,
-    query: FalseAnswersQuery,
-) -> Result<FalseAnswers, Problem> {
-    let (now, wanted) = (api::now(), prefix(query.prefix.as_deref())?);
-    view.trunk(&query.trunk).ok_or_else(|| {
-        Problem::parameter("trunk", format!("there is no trunk {:?}", query.trunk)).hint("see `tandem trunks`")
-    })?;
-    let range = times(query.since, query.until, now).resolve("UTC", now).map_err(problem)?;
-    let filter = Filter {
-        since: Some(range.since),
-        until: Some(range.until),
-        egress_trunk: Some(query.trunk),
-        outcome: Some(OutcomeFilter::Answered),
-        ..Filter::default()
-    };
-    with_store(control, REPORT_SLOTS.acquire(None), move |store| claim(store, filter, wanted).map_err(problem)).await
-}
-
-fn claim(store: &dyn cdr::Store, filter: Filter, wanted: Prefix) -> Result<FalseAnswers, cdr::Error> {
-    let (mut claim, mut patterns, mut costs, mut scanned) =
-        (FalseAnswers::default(), BTreeMap::new(), BTreeMap::<String, cdr::Amount>::new(), 0);
-    cdr::scan(store, filter, |row| {
-        scanned += 1;
-        if claim.calls.len() >= MAX_FALSE_ANSWER_CLAIM_CALLS || scanned > MAX_FALSE_ANSWER_SCANNED_CDRS {
-            return Err(cdr::Error::Invalid("the range has too many calls; shorten it".to_owned()));
-        }
-        let called = row.get(Column::CalledE164);
-        if wanted.begins(Prefix::leading(called)) && !row.is_correction() {
-            claim.answered += 1;
-            let destination =
-                routing::quality::destination(row.get(Column::Prefix).parse().unwrap_or_default(), called);
-            if let Some(call) = false_answer(row, patterns.entry(destination).or_default()) {
-                row.amount(Column::BuyAmount)
-                    .into_iter()
-                    .for_each(|cost| *costs.entry(row.get(Column::BuyCurrency).to_owned()).or_default() += cost);
-                claim.calls.push(call);
-            }
-        }
-        Ok(())
-    })?;
-    Ok(FalseAnswers { cost: costs.into_iter().map(|(currency, cost)| (currency, cost.to_string())).collect(), ..claim })
-}
-
-fn false_answer(row: &Cdr, pattern: &mut FalseAnswerDetector) -> Option<FalseAnswer> {
-    let times = CallTimes::of(
-        row.time(Column::Started)?,
-        row.time(Column::Ringing),
-        row.time(Column::Answered)?,
-        row.integer(Column::DurationMs)?,
-    );
-    let sign = pattern.sign(times)?.to_owned();
-    let [answered, call_id, called, cost] =
-        [Column::Answered, Column::EgressCallId, Column::CalledOut, Column::BuyAmount].map(|it| row.get(it).to_owned());
-    Some(FalseAnswer { answered, call_id, called, answer_ms: times.answer_ms, duration_ms: times.talk_ms, cost, sign })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use cdr::Sink;
-
-    #[test]
-    fn claim_has_the_short_calls_without_ringing_to_its_prefix_and_their_cost() {
-        let mut store = cdr::MemoryStore::default();
-        let time = "2026-01-05T10:00:00.000Z";
-        for (id, called, duration) in
-            [("a", "+233241", "3000"), ("b", "+233242", "4000"), ("c", "+233243", "90000"), ("d", "+442071", "3000")]
-        {
-            let call =
-                Cdr::default().with(&[(Column::Id, id), (Column::CalledE164, called), (Column::DurationMs, duration)]);
-            let call = call.with(&[Column::Started, Column::Answered, Column::Ended].map(|column| (column, time)));
-            store.write(&[call.with(&[(Column::BuyAmount, "0.25"), (Column::BuyCurrency, "USD")])]).unwrap();
-        }
-        let claim = claim(&store, Filter::default(), Prefix::leading("233")).unwrap();
-        assert_eq!((claim.answered, claim.calls.len(), &*claim.cost["USD"]), (3, 2, "0.500000"));
-    }
 }

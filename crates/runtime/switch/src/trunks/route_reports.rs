@@ -5,9 +5,11 @@ use super::wire::TrunkMeshMessage;
 use ::call::record::{CDR_REASON_ANSWER_NOT_USED, CdrOperation, CdrRow};
 use primitives::clock::Wall;
 use proto::{RouteObservation, RouteReport};
-use routing::health::{AttemptObservation, AttemptOutcome, CallTimes, CustomerId};
+use routing::health::{AttemptObservation, AttemptOutcome, CallTimes, CustomerId, Demotion};
 use routing::quality::destination;
 use schema::Prefix;
+use std::hash::BuildHasher as _;
+use std::sync::Arc;
 
 /// The first inter-node protocol version with [`TrunkMeshMessage::Routes`].
 const ROUTE_REPORT_PROTOCOL: u32 = 21;
@@ -45,6 +47,8 @@ fn observation(record: &CdrOperation) -> Option<AttemptObservation> {
     };
     let number = row.extension.destination.filter(is_routed)?.number()?;
     Some(AttemptObservation {
+        id: rustc_hash::FxBuildHasher.hash_one((row.call, row.attempt)),
+        choice: row.route_choice.clone(),
         trunk: row.egress_trunk.clone(),
         destination: destination(row.prefix.parse().ok()?, &number.to_string()),
         number: number.digits(),
@@ -53,11 +57,17 @@ fn observation(record: &CdrOperation) -> Option<AttemptObservation> {
     })
 }
 
-fn to_wire(
-    AttemptObservation { trunk, destination, number, customer, outcome }: AttemptObservation,
-) -> RouteObservation {
-    let (trunk, destination, number) = (trunk.to_string(), destination.word(), number.word());
-    let route = RouteObservation { trunk, destination, number, customer: customer.0, ..RouteObservation::default() };
+fn to_wire(observation: AttemptObservation) -> RouteObservation {
+    let AttemptObservation { id, trunk, destination, number, customer, choice, outcome } = observation;
+    let route = RouteObservation {
+        attempt: id,
+        trunk: trunk.to_string(),
+        destination: destination.word(),
+        number: number.word(),
+        customer: customer.0,
+        choice: choice.map(Arc::unwrap_or_clone),
+        ..RouteObservation::default()
+    };
     match outcome {
         AttemptOutcome::Completed { is_answered, pdd_ms } => RouteObservation { is_answered, pdd_ms, ..route },
         AttemptOutcome::Ended(CallTimes { answer_ms, ringing_ms, talk_ms }) => {
@@ -70,6 +80,8 @@ fn from_wire(wire: RouteObservation) -> Option<AttemptObservation> {
     let RouteObservation { is_answered, pdd_ms, answer_ms, ringing_ms, .. } = wire;
     let ended = wire.talk_ms.map(|talk_ms| AttemptOutcome::Ended(CallTimes { answer_ms, ringing_ms, talk_ms }));
     Some(AttemptObservation {
+        id: wire.attempt,
+        choice: wire.choice.map(Arc::new),
         trunk: wire.trunk.into(),
         destination: Prefix::of_word(wire.destination)?,
         number: Prefix::of_word(wire.number)?,
@@ -91,8 +103,8 @@ impl Trunks {
     }
 
     fn apply_observation(&self, now: Wall, observation: &AttemptObservation) {
-        if let Some(verdict) = self.quality.health.observe(now, observation) {
-            let (trunk, destination) = (&*observation.trunk, observation.destination);
+        for Demotion { trunk, prefix: destination, verdict } in self.quality.health.observe(now, observation) {
+            let trunk = &*trunk;
             tracing::warn!(trunk, %destination, %verdict, "routing: a trunk is demoted for a destination");
         }
     }

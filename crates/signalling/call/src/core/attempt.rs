@@ -13,6 +13,7 @@ use crate::media::{KeyExchangeProperties, Media};
 use crate::record::{CDR_REASON_NO_CREDIT, Findings};
 use primitives::clock::{Instant, Now};
 use rating::ChargeRole;
+use routing::health::RouteChoice;
 use routing::{Attempt, BillTo, MissedCallReason};
 use schema::{E164, Egress, RoutingNumber, Srtp, Trunk};
 use serde::{Deserialize, Serialize};
@@ -57,6 +58,8 @@ pub(crate) struct RouteProgress {
     /// The lookups for the number to which the call was last forwarded or transferred. They are repeated after a
     /// takeover.
     pub(crate) looked_up: Option<Box<(E164, Findings)>>,
+    /// The [`CallAttempt::route_choice`] of an attempt that was not sent, which passes to the next one.
+    pub(crate) unused_choice: Option<Arc<RouteChoice>>,
 }
 
 /// An Identity header (RFC 8224) that a signing service created for a call to one number.
@@ -130,6 +133,8 @@ pub(crate) struct CallAttempt {
     /// The attempt number, starting at 1.
     pub(crate) number: u32,
     pub(crate) plan: Attempt,
+    /// For route health, if no earlier attempt of its route was sent.
+    pub(crate) route_choice: Option<Arc<RouteChoice>>,
     /// As in its [`RouteProgress`].
     pub(crate) requester: Option<Arc<NewLegRequester>>,
     /// The call's media with this leg's offer, codecs and keys, which the call adopts if it answers. `None` for the
@@ -216,6 +221,7 @@ impl CallAttempt {
         Self {
             number,
             plan,
+            route_choice: None,
             hops: GrantedHops::default(),
             started,
             since,

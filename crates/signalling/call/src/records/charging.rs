@@ -84,6 +84,8 @@ pub(crate) struct CdrCalleeFields {
     /// The gateway or contact to which the last INVITE went.
     #[serde(skip)]
     pub(crate) address: Option<std::net::SocketAddr>,
+    #[serde(skip)]
+    pub(crate) route_choice: Option<Arc<routing::health::RouteChoice>>,
 }
 
 impl CdrCalleeFields {
@@ -107,6 +109,7 @@ impl CdrCalleeFields {
             user: attempt.callee().user_name(),
             destination: destination_of(&attempt.plan),
             signed: attempt.signed.clone(),
+            route_choice: attempt.route_choice.clone(),
             address: attempt.hops.front().map(|hop| hop.remote),
             ..Self::default()
         }
@@ -407,6 +410,7 @@ pub(crate) fn row(
         ingress_call_id: payer.call_id,
         egress_call_id: callee.call_id.clone(),
         deal: callee.deal.clone(),
+        route_choice: callee.route_choice.clone(),
         extension: crate::record::Extension {
             destination,
             ingress_user,

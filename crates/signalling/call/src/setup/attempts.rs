@@ -15,10 +15,11 @@ use trunk::AttemptFailure;
 impl CommonState {
     /// Takes the next attempt from the route.
     pub(crate) fn begin_attempt(&mut self, env: &NodeContextWithTime<'_>) -> Option<CallAttempt> {
-        let (plan, has_others) = self.has_attempt_left(env).then(|| self.setup.route.as_mut()?.next())??;
+        let (mut plan, has_others) = self.has_attempt_left(env).then(|| self.setup.route.as_mut()?.next())??;
         let flags = AttemptFlags { has_others, ..self.flags(env, &plan) };
         let (is_emergency_transfer, route) = (self.is_emergency_transfer(&plan), self.setup.route.as_mut()?);
         route.made += 1;
+        let route_choice = plan.take_route_choice().or(route.unused_choice.take());
         let (since, requester) = (route.since, route.requester.clone());
         self.setup.unfit = None;
         self.attempts += 1;
@@ -34,7 +35,7 @@ impl CommonState {
         }
         let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
         self.out.extend(delivery.map(crate::effect::Effect::Delivered));
-        Some(CallAttempt { flags, requester, ..CallAttempt::new(number, plan, env.now, since) })
+        Some(CallAttempt { flags, requester, route_choice, ..CallAttempt::new(number, plan, env.now, since) })
     }
 
     /// Whether [`Self::begin_attempt`] would begin one.
@@ -79,6 +80,7 @@ impl CommonState {
         }
         if let Some(route) = &mut self.setup.route {
             route.made -= 1;
+            route.unused_choice.clone_from(&attempt.route_choice);
             route.put_off(attempt.plan.clone());
         }
     }
@@ -113,6 +115,9 @@ impl CommonState {
         let repeats = attempt.reroutes(failure) || self.is_vendor_refusal(env, attempt, failure);
         let Some(route) = &mut self.setup.route else { return false };
         let why = failure.missed(attempt.rang);
+        if attempt.call_id.is_empty() {
+            route.unused_choice.clone_from(&attempt.route_choice);
+        }
         // A route's limit counts only the attempts that were sent.
         route.made = route.made.saturating_sub((attempt.plan.max_attempts.is_some() && attempt.hops.is_empty()).into());
         // A DID may specify a destination for this kind of failure. Otherwise the next attempt calls the same number

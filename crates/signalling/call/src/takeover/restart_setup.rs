@@ -256,6 +256,7 @@ fn restore_attempt(
     };
     Attempt::restored(AttemptDetails {
         max_attempts: None,
+        route_choice: None,
         target: restore_target(&part.target, env),
         called: part.called.clone(),
         plan: part.plan.clone(),

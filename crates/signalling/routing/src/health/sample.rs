@@ -2,6 +2,7 @@
 
 use primitives::clock::Wall;
 use schema::RoutePolicy;
+use serde::{Deserialize, Serialize};
 
 /// The fewest attempts from which an ASR is judged.
 const MIN_ATTEMPTS_FOR_ASR: f32 = 20.0;
@@ -9,12 +10,6 @@ const MIN_ATTEMPTS_FOR_ASR: f32 = 20.0;
 const MIN_CALLS_FOR_ACD_PDD: f32 = 10.0;
 /// A figure must miss its limit by this many standard errors (95 % confidence).
 const CONFIDENCE_Z_SCORE: f32 = 1.64;
-/// A caller needs a moment to notice a false answer, and then hangs up within this time.
-const FALSE_ANSWER_HANGUP_RANGE_MS: std::ops::Range<u32> = 500..15_000;
-/// An answer after less ringing than this has not rung.
-const MIN_GENUINE_RINGING_MS: u32 = 500;
-/// Two answer times that differ by no more than this come from a timer.
-const SAME_ANSWER_TIME_TOLERANCE_MS: u32 = 100;
 
 /// What has happened to an attempt. An answer is reported at once, because waiting for the hangup would lower the ASR.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,32 +47,8 @@ impl CallTimes {
     }
 }
 
-/// Recognises the calls of one trunk and destination that look falsely answered.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct FalseAnswerDetector {
-    last_answer_ms: Option<u32>,
-}
-
-impl FalseAnswerDetector {
-    /// Why the next call looks falsely answered, if it does. One such call proves nothing.
-    pub fn sign(&mut self, call: CallTimes) -> Option<&'static str> {
-        if !FALSE_ANSWER_HANGUP_RANGE_MS.contains(&call.talk_ms) {
-            return None;
-        }
-        let is_uniform = self
-            .last_answer_ms
-            .replace(call.answer_ms)
-            .is_some_and(|last| last.abs_diff(call.answer_ms) <= SAME_ANSWER_TIME_TOLERANCE_MS);
-        if call.ringing_ms < MIN_GENUINE_RINGING_MS {
-            Some("no ringing")
-        } else {
-            is_uniform.then_some("uniform answer time")
-        }
-    }
-}
-
 /// A count of events and the sum of their values. Both fade with time.
-#[derive(Clone, Copy, PartialEq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct DecayingMean {
     /// The number of events.
     pub count: f32,
@@ -95,26 +66,13 @@ impl DecayingMean {
         (self.count > 0.0).then(|| self.sum / self.count)
     }
 
-    /// The mean after adding `weight` events of the `prior` value.
-    pub(super) fn towards(self, prior: f32, weight: f32) -> f32 {
-        (self.sum + prior * weight) / (self.count + weight)
-    }
-
     pub(super) fn add(&mut self, other: Self, factor: f32) {
         *self = Self { count: self.count + other.count * factor, sum: self.sum + other.sum * factor };
-    }
-
-    /// Adds an event, and halves the weight of all once there are more than `window`.
-    pub(super) fn slide(&mut self, event: Self, window: f32) {
-        self.add(event, 1.0);
-        if self.count > window {
-            self.add(*self, -0.5);
-        }
     }
 }
 
 /// The recent results of a trunk for a destination.
-#[derive(Clone, Copy, PartialEq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct RecentTrunkResults {
     /// The attempts, and the fraction that was answered.
     pub answers: DecayingMean,
@@ -122,8 +80,6 @@ pub struct RecentTrunkResults {
     pub talk: DecayingMean,
     /// The post-dial delays in seconds.
     pub pdd: DecayingMean,
-    /// The ended calls, and the fraction that looks falsely answered.
-    pub false_answers: DecayingMean,
 }
 
 /// A limit of a plan or route that a trunk misses, with the measured figure.
@@ -138,7 +94,7 @@ pub enum MissedQualityLimit {
 }
 
 impl RecentTrunkResults {
-    pub(super) fn of(outcome: AttemptOutcome, pattern: &mut FalseAnswerDetector) -> Self {
+    pub(super) fn of(outcome: AttemptOutcome) -> Self {
         let seconds = |ms: u32| DecayingMean::of(std::time::Duration::from_millis(ms.into()).as_secs_f32());
         match outcome {
             AttemptOutcome::Completed { is_answered, pdd_ms } => Self {
@@ -146,11 +102,7 @@ impl RecentTrunkResults {
                 pdd: pdd_ms.map(seconds).unwrap_or_default(),
                 ..Self::default()
             },
-            AttemptOutcome::Ended(call) => Self {
-                talk: seconds(call.talk_ms),
-                false_answers: DecayingMean::of(pattern.sign(call).is_some()),
-                ..Self::default()
-            },
+            AttemptOutcome::Ended(call) => Self { talk: seconds(call.talk_ms), ..Self::default() },
         }
     }
 
@@ -158,7 +110,10 @@ impl RecentTrunkResults {
         self.answers.add(other.answers, factor);
         self.talk.add(other.talk, factor);
         self.pdd.add(other.pdd, factor);
-        self.false_answers.add(other.false_answers, factor);
+    }
+
+    pub(super) fn fade(&mut self, weight: f32) {
+        self.add(*self, weight - 1.0);
     }
 
     pub(super) fn is_sufficient(&self) -> bool {

@@ -221,7 +221,9 @@ impl View {
                 PayerAndRatedNumber { account, deck, number: digits, is_short, sold_as, caller: redirected.caller, at };
             let plan = redirected.plan.as_deref().and_then(|plan| self.plan_index(plan));
             let study = || PricingContext::study(self, buyer, self.classify(redirected.caller.network(), digits, at));
-            let trade = plan.map_or_else(study, |plan| PricingContext::of(self, plan, plan.order, buyer));
+            let trade = plan.map_or_else(study, |plan| {
+                PricingContext::of(self, plan, plan.order, super::lcr::CostNeeds::default(), buyer)
+            });
             let mut trade = trade.map_err(|_| Refusal::DeniedCalled("price list"))?;
             let mut offers = trade.offers(&[trunk]);
             trade.arrange(&mut offers);

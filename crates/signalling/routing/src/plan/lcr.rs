@@ -1,8 +1,8 @@
 //! Least-cost routing and margin checks: the cost and profit of a standard-length call on each trunk of a route, and
 //! which trunks that excludes.
 
-use crate::CallerId;
 use crate::view::{BuyCostLookup, MinimumMargin, PlanIndex, View};
+use crate::{CallOrigin, CallerId};
 use primitives::clock::Wall;
 use rating::{BilledAmount, RateLookupResult, TYPICAL_CALL_MS, Tariff, exchange};
 use rust_decimal::Decimal;
@@ -30,6 +30,23 @@ pub(super) struct PayerAndRatedNumber<'v> {
     pub(super) at: Wall,
 }
 
+/// What a call needs from the rates besides its plan's order and margin.
+#[derive(Clone, Copy, Default)]
+pub(super) struct CostNeeds {
+    /// A trunk has a commitment, which depends on costs.
+    pub(super) has_commitment: bool,
+    /// The customer is a carrier, so every trunk needs a rate.
+    pub(super) is_from_carrier: bool,
+    /// A trunk belongs to a carrier, and so needs a rate.
+    pub(super) is_to_carrier: bool,
+}
+
+impl CostNeeds {
+    pub(super) const fn any(self) -> bool {
+        self.has_commitment || self.is_from_carrier || self.is_to_carrier
+    }
+}
+
 /// The pricing context shared by all trunks of a route.
 pub(super) struct PricingContext<'v> {
     view: &'v View,
@@ -38,6 +55,7 @@ pub(super) struct PricingContext<'v> {
     class: CallRatingClass<'v>,
     by_cost: bool,
     margin: Option<MinimumMargin>,
+    needs: CostNeeds,
     /// The duration in milliseconds of a short call that must also earn the margin.
     short_ms: Option<u64>,
     /// The sell tariff, if the sell deck has one for the number.
@@ -70,7 +88,7 @@ pub(super) struct TrunkQuote {
     /// The cost in the trunk's currency.
     pub(super) cost: Option<(Decimal, Currency)>,
     /// The cost in the comparison currency.
-    comparable: Option<Decimal>,
+    pub(super) comparable: Option<Decimal>,
     /// The profit, in the sell currency.
     pub(super) profit: Option<(Decimal, Currency)>,
     pub(super) why_not: Option<ExclusionReason>,
@@ -101,10 +119,14 @@ impl<'v> PricingContext<'v> {
         view: &'v View,
         plan: &PlanIndex,
         order: Order,
+        needs: CostNeeds,
         buyer: PayerAndRatedNumber<'v>,
     ) -> Result<Self, BlockedPrefixError> {
         let class = view.classify(buyer.caller.network(), buyer.number, buyer.at);
-        Ok(Self { short_ms: plan.short_call_ms, ..Self::by(view, order == Order::Cost, plan.margin, buyer, class)? })
+        Ok(Self {
+            short_ms: plan.short_call_ms,
+            ..Self::by(view, order == Order::Cost, plan.margin, needs, buyer, class)?
+        })
     }
 
     /// Creates a pricing context for analysis, which computes every trunk's profit regardless of the plan's order.
@@ -113,7 +135,7 @@ impl<'v> PricingContext<'v> {
         buyer: PayerAndRatedNumber<'v>,
         class: CallRatingClass<'v>,
     ) -> Result<Self, BlockedPrefixError> {
-        Ok(Self { is_study: true, ..Self::by(view, true, None, buyer, class)? })
+        Ok(Self { is_study: true, ..Self::by(view, true, None, CostNeeds::default(), buyer, class)? })
     }
 
     /// Creates the pricing context, looking up the sell price.
@@ -121,6 +143,7 @@ impl<'v> PricingContext<'v> {
         view: &'v View,
         by_cost: bool,
         margin: Option<MinimumMargin>,
+        needs: CostNeeds,
         buyer: PayerAndRatedNumber<'v>,
         class: CallRatingClass<'v>,
     ) -> Result<Self, BlockedPrefixError> {
@@ -131,6 +154,7 @@ impl<'v> PricingContext<'v> {
             class,
             by_cost,
             margin,
+            needs,
             short_ms: None,
             sell_tariff: None,
             is_study: false,
@@ -166,9 +190,9 @@ impl<'v> PricingContext<'v> {
         }
     }
 
-    /// Whether the plan uses LCR or a margin.
+    /// Whether the call depends on costs.
     pub(super) const fn is_asked(&self) -> bool {
-        self.by_cost || self.margin.is_some()
+        self.by_cost || self.margin.is_some() || self.needs.any()
     }
 
     /// Whether a deck affects routing. An empty deck is treated as not yet imported.
@@ -201,6 +225,9 @@ impl<'v> PricingContext<'v> {
             let cost = costs.get(place).copied().flatten().filter(|_| other.is_none());
             let cost = cost.unwrap_or_else(|| quote(&self.class).into());
             let mut offer = self.offer(cost, deck.currency);
+            if cost == BuyCostLookup::Unknown && self.requires_rate(trunk) {
+                offer.why_not = offer.why_not.or(Some(ExclusionReason::Unpriced));
+            }
             if self.short_ms.is_some() && offer.why_not.is_none() {
                 let bought = quote(&self.class);
                 offer.why_not = self.check_short_call(bought);
@@ -208,6 +235,12 @@ impl<'v> PricingContext<'v> {
             (*trunk, offer)
         };
         trunks.iter().map(offer).collect()
+    }
+
+    /// Carriers charge their highest rate for a destination that their deck lacks. No deck lists short numbers.
+    fn requires_rate(&self, trunk: &Trunk) -> bool {
+        let is_to_carrier = self.needs.is_to_carrier && self.view.is_carrier(CallOrigin::Trunk(trunk));
+        !self.buyer.is_short && (self.needs.is_from_carrier || is_to_carrier)
     }
 
     /// Checks the margin of a short call, on which the first increments and connection fees weigh the most.

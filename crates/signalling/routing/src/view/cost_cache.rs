@@ -152,15 +152,7 @@ impl CostCache {
         at: Wall,
         class: &CallRatingClass<'_>,
     ) -> SmallVec<[Option<BuyCostLookup>; 64]> {
-        let buckets = buckets_of(number);
-        let bucket = self.buckets.get(buckets.start).filter(|_| buckets.len() == 1);
-        let bucket = bucket.and_then(|bucket| {
-            bucket
-                .get_or_init(|| {
-                    CostCacheBucket::fill(&self.lists, number.first(COST_CACHE_BUCKET_DIGITS)).map(Arc::new)
-                })
-                .as_ref()
-        });
+        let bucket = self.find_bucket(number);
         let mut costs = SmallVec::from_elem(bucket.map(|_| BuyCostLookup::Unknown), self.lists.len());
         match bucket {
             Some(bucket) if bucket.is_qualified => bucket.read_qualified(number, at, class, &mut costs),
@@ -168,6 +160,28 @@ impl CostCache {
             None => {}
         }
         costs
+    }
+
+    /// The rate for `number` in the buy deck that has the longest prefix for it.
+    pub(crate) fn find_most_specific_rate(&self, number: Prefix, at: Wall) -> Option<Price> {
+        let rate_in = |list: &BuyDeck| {
+            list.decks.iter().rev().filter_map(|deck| deck.price(number, at)).max_by_key(|price| price.prefix.len())
+        };
+        let Some(bucket) = self.find_bucket(number) else {
+            return self.lists.iter().filter_map(rate_in).max_by_key(|price| price.prefix.len());
+        };
+        let mut rows = bucket.matches(number).flat_map(|(_, rows)| rows);
+        let row = rows.find(|row| bucket.spans[usize::from(row.span)].holds(at))?;
+        rate_in(&self.lists[usize::from(row.list)])
+    }
+
+    fn find_bucket(&self, number: Prefix) -> Option<&CostCacheBucket> {
+        let buckets = buckets_of(number);
+        if buckets.len() != 1 {
+            return None;
+        }
+        let fill = || CostCacheBucket::fill(&self.lists, number.first(COST_CACHE_BUCKET_DIGITS)).map(Arc::new);
+        self.buckets.get(buckets.start)?.get_or_init(fill).as_deref()
     }
 }
 

@@ -4,8 +4,8 @@ use crate::index::PrefixIndex;
 use schema::country::{Country, code_of, is_valid_caller};
 use schema::digits::{E164, Prefix};
 use schema::tables::Tables;
-use schema::{Emergency, Redress, Screen};
-use std::collections::BTreeSet;
+use schema::{Emergency, NumberLength, Redress, Screen};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Well-known emergency numbers that people dial in any country.
 pub(super) const GLOBAL_EMERGENCY_NUMBERS: [&str; 3] = ["112", "911", "999"];
@@ -33,6 +33,8 @@ pub(crate) struct Screening {
     called: PrefixIndex,
     caller: PrefixIndex,
     blocks_invalid_callers: bool,
+    /// Several entries for a prefix are alternatives.
+    lengths: BTreeMap<Prefix, Vec<NumberLength>>,
     /// The contacts of the first screen that has any.
     pub(crate) redress: Option<Box<Redress>>,
     emergency: Vec<Emergency>,
@@ -50,7 +52,12 @@ impl Screening {
         };
         let global = screens().flat_map(|screen| &screen.emergency).find(|it| it.country.is_none() && !it.test);
         let fallback = |number| Some(Emergency { number: Prefix::leading(number), ..global?.clone() });
+        let mut lengths = BTreeMap::<Prefix, Vec<NumberLength>>::new();
+        for length in screens().flat_map(|screen| &screen.length) {
+            lengths.entry(length.prefix).or_default().push(length.clone());
+        }
         Self {
+            lengths,
             fallbacks: GLOBAL_EMERGENCY_NUMBERS.into_iter().filter_map(fallback).collect(),
             called: index(|screen| &screen.block_called),
             caller: index(|screen| &screen.block_caller),
@@ -62,6 +69,16 @@ impl Screening {
 
     pub(crate) fn blocks_called(&self, digits: Prefix) -> bool {
         self.called.longest(digits).is_some()
+    }
+
+    /// The lengths of the longest matching prefix, if an international number has none of them.
+    pub(crate) fn find_violated_lengths(&self, number: Prefix) -> Option<&[NumberLength]> {
+        if self.lengths.is_empty() {
+            return None;
+        }
+        let lengths = (0..=number.len()).rev().find_map(|length| self.lengths.get(&number.first(length)))?;
+        let is_valid = |it: &NumberLength| (it.min_digits as usize..=it.max_digits as usize).contains(&number.len());
+        if lengths.iter().any(is_valid) { None } else { Some(lengths) }
     }
 
     /// Whether a caller number is blocked. A caller without a number is blocked only by the empty prefix.

@@ -111,6 +111,7 @@ impl Planner<'_> {
                 ported: self.hints.ported,
                 member: self.member.clone(),
                 max_attempts: None,
+                route_choice: None,
             }));
         }
     }

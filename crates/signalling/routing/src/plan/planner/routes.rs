@@ -1,13 +1,14 @@
 //! Routing by a plan: finds the route for a number, and orders its trunks by priority, quality or cost.
 
-use super::steering::ChosenRoute;
+use super::steering::{ChosenRoute, EligibleTrunk};
 use super::{DidForwardingContext, MAX_ATTEMPTS, Planner, by_words};
 use crate::called::{CalledNumber, NumberKind};
+use crate::health::RouteChoice;
 use crate::plan::lcr::ExclusionReason;
-use crate::plan::lcr::{BlockedPrefixError, PayerAndRatedNumber, PricingContext};
+use crate::plan::lcr::{BlockedPrefixError, CostNeeds, PayerAndRatedNumber, PricingContext};
 use crate::plan::order::order;
 use crate::plan::restrictions::{LegRequest, PayerRestrictions};
-use crate::plan::{BillTo, CallOrigin, Query, Refusal, gate, origin_routes};
+use crate::plan::{Attempt, BillTo, CallOrigin, Query, Refusal, gate, origin_routes};
 use crate::quality::{QualityRating, destination, explores};
 use crate::view::PlanIndex;
 use primitives::clock::Wall;
@@ -35,6 +36,7 @@ impl<'a> Planner<'a> {
         called: &CalledNumber,
         led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
+        self.check_length(text, called)?;
         let lrn = called.routed_number().and_then(|number| self.view.routing_number(number, self.hints.ported));
         if self.plan.lrn.is_none() {
             self.plan.lrn = lrn;
@@ -104,6 +106,20 @@ impl<'a> Planner<'a> {
         Err(if called.kind == NumberKind::Unqualified { Refusal::InvalidNumber } else { Refusal::NoRoute })
     }
 
+    /// Rejects an international number whose length a screen rules out.
+    fn check_length(&mut self, text: &str, called: &CalledNumber) -> Result<(), Refusal> {
+        if called.kind != NumberKind::International || self.is_exempt() {
+            return Ok(());
+        }
+        let Some(lengths) = self.view.screening().find_violated_lengths(called.digits) else { return Ok(()) };
+        self.note(false, || {
+            let valid: Vec<String> = lengths.iter().map(show_lengths).collect();
+            let why = format!("it has {} digits, but needs {}", called.digits.len(), valid.join(" or "));
+            (format!("number {text}"), format!("screen length {:?}", lengths[0].prefix), why)
+        });
+        Err(Refusal::InvalidNumber)
+    }
+
     /// Routes over the trunks that a lookup chose, in its order. The plan's margin and the rate decks still apply.
     fn by_chosen_route(&mut self, index: &PlanIndex, text: &Arc<str>, called: &CalledNumber) -> Result<(), Refusal> {
         let chosen = self.hints.route;
@@ -123,9 +139,14 @@ impl<'a> Planner<'a> {
             policy: Default::default(),
         };
         self.by_route(&route, text, called, DidForwardingContext::default())?;
+        let choice = self.plan.attempts.iter_mut().find_map(Attempt::take_route_choice);
         self.plan.attempts.sort_by_key(|attempt| {
             attempt.target.trunk().and_then(|trunk| chosen.iter().position(|name| **name == *trunk.name))
         });
+        // The lookup's order overrides any draw.
+        if let Some((first, choice)) = self.plan.attempts.first_mut().zip(choice) {
+            first.0.route_choice = Some(Arc::new(RouteChoice { drawn: Vec::new(), ..*choice }));
+        }
         Ok(())
     }
 
@@ -203,19 +224,37 @@ impl<'a> Planner<'a> {
         if self.is_exempt() {
             open.sort_by_key(|trunk| self.is_out_of_service(trunk));
         }
-        if route.order == Order::Cost || index.margin.is_some() || self.view.has_closed_codes() {
-            let (number, is_short) = self.view.rated_digits(called, self.hints.ported);
+        let needs = self.find_cost_needs(&open);
+        let (number, is_short) = self.view.rated_digits(called, self.hints.ported);
+        let choice = if route.order == Order::Cost || index.margin.is_some() || needs.any() || view.has_closed_codes() {
             let (account, deck, caller, at) = (payer.as_ref(), deck.as_ref(), self.caller, self.query.at);
             let buyer = PayerAndRatedNumber { account, deck, number, is_short, sold_as: None, caller, at };
-            self.by_money(route, &open, text, buyer, led)?;
+            self.by_money(route, &open, text, needs, buyer, led)?
         } else {
-            self.steer(route, text, &mut open, |trunk| Some(&**trunk));
+            let choice = self.steer(route, text, number, &mut open, |trunk| Some(EligibleTrunk { trunk, quote: None }));
             open.into_iter().for_each(|trunk| self.push_known(trunk, text, Some(&index.name), prefix, led));
+            choice
+        };
+        if let Some(first) = self.plan.attempts.get_mut(before) {
+            first.0.route_choice = choice.map(Arc::new);
         }
         if route.policy.max_attempts.is_some() && led.by.is_none() {
             self.plan.attempts[before..].iter_mut().for_each(|it| it.0.max_attempts = route.policy.max_attempts);
         }
         if self.plan.attempts.len() > before { Ok(()) } else { Err(Refusal::NoRoute) }
+    }
+
+    fn find_cost_needs(&self, trunks: &[&'a Arc<Trunk>]) -> CostNeeds {
+        if self.is_exempt() {
+            return CostNeeds::default();
+        }
+        CostNeeds {
+            has_commitment: trunks
+                .iter()
+                .any(|it| it.steering().is_some_and(|terms| terms.commitment_minutes.is_some())),
+            is_from_carrier: self.view.is_carrier(self.query.origin),
+            is_to_carrier: trunks.iter().any(|trunk| self.view.is_carrier(CallOrigin::Trunk(trunk))),
+        }
     }
 
     /// Removes the trunks over which the payer may not call, and fails if that leaves none. `by` describes the route.
@@ -290,19 +329,23 @@ impl<'a> Planner<'a> {
         route: &ChosenRoute<'_>,
         trunks: &[&'a Arc<Trunk>],
         called: &Arc<str>,
+        needs: CostNeeds,
         buyer: PayerAndRatedNumber<'_>,
         led: DidForwardingContext<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Option<RouteChoice>, Refusal> {
         let (index, prefix) = (route.plan, route.prefix);
         let mut trade =
-            PricingContext::of(self.view, index, route.order, buyer).map_err(|BlockedPrefixError(code)| {
+            PricingContext::of(self.view, index, route.order, needs, buyer).map_err(|BlockedPrefixError(code)| {
                 let account = || format!("account {}", buyer.account.map_or("", |account| &**account));
                 self.note(false, || (account(), String::new(), format!("its rate deck blocks {code}")));
                 Refusal::DeniedCalled("price list")
             })?;
         let mut offers = trade.offers(trunks);
         let (mut places, is_meant) = trade.arrange(&mut offers);
-        self.steer(route, called, &mut places, |place| offers[place].1.why_not.is_none().then_some(&**offers[place].0));
+        let choice = self.steer(route, called, buyer.number, &mut places, |place| {
+            let (trunk, offer) = &offers[place];
+            offer.why_not.is_none().then_some(EligibleTrunk { trunk, quote: Some(offer) })
+        });
         if !is_meant {
             let why = || {
                 "order = \"cost\" has nothing to compare: no trunk has a known price; ordering by priority instead"
@@ -321,6 +364,9 @@ impl<'a> Planner<'a> {
                     if matches!(why, ExclusionReason::Margin | ExclusionReason::ShortCall(_)) {
                         self.skipped.get_or_insert(Refusal::NoTrunk("no trunk meets the margin"));
                     }
+                    if matches!(why, ExclusionReason::Unpriced) && needs.any() {
+                        self.skipped.get_or_insert(Refusal::NoTrunk("no vendor has a rate for the number"));
+                    }
                     let by = || by_words(Some(&index.name), prefix, led);
                     self.note(false, || (format!("trunk {}", trunk.name), by(), trade.words(why)));
                 }
@@ -334,7 +380,7 @@ impl<'a> Planner<'a> {
                 }
             }
         }
-        Ok(())
+        Ok(choice)
     }
 }
 
@@ -352,4 +398,11 @@ fn words(trunk: &str, standing: &QualityRating) -> String {
 
 fn is_open(opening: &RouteVariant, at: Wall) -> bool {
     opening.hours.as_ref().is_none_or(|hours| hours.open_at(at))
+}
+
+fn show_lengths(length: &schema::NumberLength) -> String {
+    if length.min_digits == length.max_digits {
+        return length.min_digits.to_string();
+    }
+    format!("{} to {}", length.min_digits, length.max_digits)
 }

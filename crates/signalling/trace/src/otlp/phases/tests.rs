@@ -71,6 +71,7 @@ fn row(attempt: u32, code: u16, answered: Option<u64>, ended: u64, is_final: boo
         ingress_call_id: "leg-a@192.0.2.1".into(),
         egress_call_id: "leg-b".into(),
         deal: None,
+        route_choice: None,
         extension: call::record::Extension::default(),
     })
 }
