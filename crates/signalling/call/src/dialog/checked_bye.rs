@@ -8,6 +8,7 @@ use crate::core::leg::Leg;
 use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::effect::MediaSide;
+use sip::dialog::Dialog;
 use sip::{Message, Method};
 use std::time::Duration;
 
@@ -68,6 +69,21 @@ pub(crate) fn end_former_callee(core: &mut CommonState, env: &NodeContextWithTim
     leg.dialog.next_seq();
     leg.dialog.next_seq();
     wait_for_response(core, env, client, CheckedDialog::FormerCallee(Box::new(leg)));
+}
+
+/// Drops the BYE that [`end_former_callee`] has not sent yet in `dialog`. Returns its leg, which has the current CSeq.
+pub(crate) fn withdraw_bye(core: &mut CommonState, dialog: &Dialog) -> Option<Leg> {
+    let byes = &mut core.takeover.unsettled.as_mut()?.checked_byes;
+    let is_in_dialog = |bye: &mut CheckedBye| match &bye.dialog {
+        CheckedDialog::FormerCallee(leg) => {
+            leg.dialog.call_id() == dialog.call_id() && leg.dialog.remote_tag() == dialog.remote_tag()
+        }
+        CheckedDialog::OfCall { .. } => false,
+    };
+    match byes.extract_if(.., is_in_dialog).last()?.dialog {
+        CheckedDialog::FormerCallee(leg) => Some(*leg),
+        CheckedDialog::OfCall { .. } => None,
+    }
 }
 
 fn wait_for_response(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, dialog: CheckedDialog) {

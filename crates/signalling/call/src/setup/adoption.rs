@@ -12,7 +12,7 @@ use crate::core::leg::Leg;
 use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::core::{CommonState, trunk_rules};
 use crate::dialog::abandoned_invite;
-use crate::dialog::checked_bye::end_former_callee;
+use crate::dialog::checked_bye::{end_former_callee, withdraw_bye};
 use crate::effect::MediaSide;
 use crate::setup::fork::{self, AnsweredAttempt};
 use crate::setup::offer;
@@ -107,8 +107,13 @@ impl TakeoverCalleeAdoption {
         if let StateMachineEvent::Response { message, .. } = &event
             && message.code() >= Some(200)
             && let Some(invite) = self.untagged.take()
-            && let Some(dialog) = dialog_of_cancel_response(core, env, invite, message)
+            && let Some(mut dialog) = dialog_of_cancel_response(core, env, invite, message)
+            && !has_open_bye(core, &dialog.leg.dialog)
         {
+            // The callee's repeated 2xx may have come first, when its dialog still looked unwanted.
+            if let Some(leg) = withdraw_bye(core, &dialog.leg.dialog) {
+                dialog.leg = leg;
+            }
             core.takeover.unsettled.get_or_insert_default().adoptable.push(dialog.leg.dialog.clone());
             self.dialogs.push((dialog, None));
         }
@@ -191,6 +196,13 @@ fn dialog_of_cancel_response(
 
 fn is_cancelling(core: &CommonState, call_id: &str) -> bool {
     core.tx.clients.iter().any(|client| client.method == Method::Cancel && is_outstanding_on(client, call_id))
+}
+
+/// Whether a BYE in `dialog` is under way, which a re-INVITE could overtake.
+fn has_open_bye(core: &CommonState, dialog: &Dialog) -> bool {
+    let byes = core.tx.clients.iter().filter(|client| client.method == Method::Bye && client.is_needed());
+    let mut sent = byes.filter_map(|client| Message::parse(client.sent()?).ok());
+    sent.any(|bye| bye.call_id() == dialog.call_id() && bye.to_tag() == Some(dialog.remote_tag()))
 }
 
 /// Whether `client` is a request with this Call-ID that has no final response yet.

@@ -584,6 +584,25 @@ fn a_callee_that_repeats_its_answer_to_the_new_node_is_kept() {
 }
 
 #[test]
+fn a_callee_whose_answer_overtakes_the_response_to_the_cancel_is_kept() {
+    let mut world = calling(AgentScript::default(), vec![answering_after(1_000)]);
+    world.run_for(Duration::from_millis(50));
+    let first = initial(&world, BOB);
+    world.node.is_dead = true;
+    world.run_for(SECOND * 2);
+    let tag = format!("callee0-{}", world.agents[BOB].name);
+    let contact = format!("<sip:{}>", world.agents[BOB].address);
+    let answer = MessageBuilder::response(&first, 200, None, &tag).header(Name::Contact, &*contact).finish();
+    world.node.policy.postpones_takeovers = true;
+    world.fail_over(SECOND * 2);
+    world.net.send(world.now.mono, world.agents[BOB].address, world.node.address, answer);
+    world.run_for(SECOND * 5);
+    assert!(!world.trace().contains("BYE sip:"), "{}", world.trace());
+    let world = assert_talks(world, BOB);
+    assert_eq!(initial(&world, BOB).call_id(), first.call_id(), "{}", world.trace());
+}
+
+#[test]
 fn a_kept_callee_is_not_cancelled_again_by_the_next_takeover() {
     let mut world = calling(AgentScript::default(), vec![answering_after(1_000)]);
     world.run_for(Duration::from_millis(500));
