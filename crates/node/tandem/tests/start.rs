@@ -413,14 +413,14 @@ fn a_node_short_of_memory_refuses_what_does_not_fit_and_names_what_would() {
     let (status, text) = import("numbers", "number,to\n+442070000000,plan:p\n".to_owned());
     assert!(status == 200 && text.contains("\"revision\":2"), "the refusals changed nothing: {status} {text}");
 
-    // Each import fits, but a rollback would have to load the rows of all.
+    // Each import fits, but a rollback to the empty deck would have to load the rows of all.
     assert_eq!(import("decks", "name,currency\nd,EUR\n".to_owned()).0, 200);
     for part in 1_000..1_009 {
         let rates: Vec<String> = (0..25_000).map(|at| format!("44{part}{at:05},0.01")).collect();
         let (status, text) = import("rates?deck=d", format!("prefix,rate\n{}\n", rates.join("\n")));
         assert_eq!(status, 200, "{text:.300}");
     }
-    let rollback = send(plan.http, "POST", "rollback", "application/json", "{\"revision\": 2}".to_owned());
+    let rollback = send(plan.http, "POST", "rollback", "application/json", "{\"revision\": 3}".to_owned());
     assert_refused(rollback, "import the earlier rows");
     stops_on_signal(&mut running);
 }
