@@ -114,12 +114,19 @@ impl CallReplication {
         let until = now.mono + backup.map_or(Duration::ZERO, |backup| backup.timeout + extra_wait);
         let again =
             (waiter.as_ref().filter(|_| backup.is_some_and(|backup| backup.second.is_some())).cloned(), bytes.clone());
-        let put = |WrittenCheckpoint { number, former, is_known }| {
+        let put = |WrittenCheckpoint { number, former, outgoing, is_known }| {
             let Some(backup) = backup else { return };
-            let is_known = point == CheckpointKind::Acknowledged && backup.acknowledges && is_known;
-            let what = StandbyUpdate::at(point, is_known, (number, now.mono, bytes));
             let urgency =
                 if is_awaited(point) { StandbyUpdateUrgency::Awaited } else { StandbyUpdateUrgency::Gathered };
+            if let Some(outgoing) = outgoing
+                && Some(outgoing) != backup.second
+            {
+                let what = StandbyUpdate::State { number, written: now.mono, bytes: bytes.clone() };
+                let update = QueuedStandbyUpdate { waiter: waiter.clone(), what, since: now.mono, urgency };
+                self.put(host, outgoing, id, update);
+            }
+            let is_known = point == CheckpointKind::Acknowledged && backup.acknowledges && is_known;
+            let what = StandbyUpdate::at(point, is_known, (number, now.mono, bytes));
             self.put(host, backup.node, id, QueuedStandbyUpdate { waiter, what, since: now.mono, urgency });
             self.forget_at(host, id, former.filter(|former| Some(*former) != backup.second));
         };

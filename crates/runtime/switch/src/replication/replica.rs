@@ -53,6 +53,8 @@ pub(super) struct WrittenCheckpoint {
     pub(super) number: u32,
     /// A previous standby that must delete its checkpoint now.
     pub(super) former: Option<NodeId>,
+    /// The previous standby, if it still holds a checkpoint. It needs this one too, or it would offer an outdated call.
+    pub(super) outgoing: Option<NodeId>,
     /// The standby has acknowledged the preceding checkpoint.
     pub(super) is_known: bool,
 }
@@ -109,7 +111,7 @@ impl CallReplicaTracker {
                 self.hold = Some((number, until));
             }
         }
-        put(WrittenCheckpoint { number, former, is_known });
+        put(WrittenCheckpoint { number, former, outgoing: self.outgoing, is_known });
         number
     }
 
@@ -170,7 +172,8 @@ impl CallReplicaTracker {
     pub(super) fn lost(&mut self, by: NodeId) {
         match self.second.as_mut().filter(|(node, _)| *node == by) {
             Some((_, kept)) => *kept = 0,
-            None => self.kept = 0,
+            None if self.backup == Some(by) => self.kept = 0,
+            None => {}
         }
     }
 
@@ -415,6 +418,20 @@ mod tests {
         replica.confirm(3, 2);
         assert_eq!([dismissed(&mut replica), dismissed(&mut replica)], [Some(2), None]);
         assert_eq!(released(&mut replica), [3]);
+    }
+
+    #[test]
+    fn previous_standby_gets_the_answer_while_it_holds_a_checkpoint() {
+        let mut replica = CallReplicaTracker::default();
+        assert_eq!(written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20)).outgoing, None);
+        replica.confirm(2, 1);
+        assert_eq!(written(&mut replica, Some((3, 1)), CheckpointKind::Answered, ms(20)).outgoing, Some(2));
+        assert!(!replica.confirm(2, 2), "the 200 waits for the new standby");
+        replica.lost(2);
+        assert!(replica.confirm(3, 2));
+        replica.lost(2);
+        assert_eq!(dismissed(&mut replica), Some(2));
+        assert_eq!(written(&mut replica, Some((3, 1)), CheckpointKind::Acknowledged, ms(20)).outgoing, None);
     }
 
     #[test]

@@ -207,6 +207,18 @@ impl ReplicaStore {
         calls.iter().filter_map(|call| Some((*call, advanced(kept.get(call)?)))).collect()
     }
 
+    /// This node's replica of a call, if it is newer than the `offered` one. A previous standby may have missed the
+    /// last checkpoints.
+    pub(crate) fn find_newer(
+        &self,
+        incarnation: NodeIncarnation,
+        call: CallId,
+        offered: &ReplicaEntry,
+    ) -> Option<ReplicaEntry> {
+        let (_, own) = self.some(incarnation, &[call]).pop()?;
+        (own.number > offered.number).then_some(own)
+    }
+
     /// Whether the call's checkpoint is stored for any node incarnation other than `but`. The call's own node uses this
     /// to ask whether others could take the call over.
     pub(crate) fn knows(&self, call: CallId, but: NodeIncarnation) -> bool {
@@ -339,6 +351,18 @@ mod tests {
                 .is_empty()
         );
         assert_eq!(store.some(INCARNATION, &[id(1)])[0].1.alive, at(9));
+    }
+
+    #[test]
+    fn own_replica_outranks_only_an_older_offer() {
+        let store = ReplicaStore::default();
+        store.take(at(0), INCARNATION, vec![state(1, 2, b"answered")]);
+        let find_newer = |call, number| {
+            let offered = ReplicaEntry::read(state(call, number, b"offered").what, at(0)).expect("a checkpoint");
+            store.find_newer(INCARNATION, id(call), &offered).map(|entry| entry.state())
+        };
+        assert_eq!(find_newer(1, 1), Some(Bytes::from_static(b"answered")));
+        assert_eq!([find_newer(1, 2), find_newer(1, 3), find_newer(2, 1)], [None, None, None]);
     }
 
     #[test]

@@ -56,7 +56,8 @@ impl Takeover {
         if self.calls.deliver(id, CallMessage::Timer) {
             return OfferOutcome::Refused;
         }
-        let outcome = self.examine_offer(former, id, entry);
+        let newer = self.replicas.find_newer(former, id, entry);
+        let outcome = self.examine_offer(former, id, newer.as_ref().unwrap_or(entry));
         if is_substitute && outcome == OfferOutcome::Taken {
             self.cluster.reach.add_guest(id);
             metrics::counter!("tandem_calls_redirected_total", "stage" => "takeover").increment(1);
