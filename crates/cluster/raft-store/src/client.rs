@@ -114,8 +114,22 @@ async fn try_once(
             let (ask, place) = (Arc::clone(&question.ask), question.place.take());
             leader::serve(shared, question.id, ask, place).await
         }
-        Some((leader, address)) => forward(shared, leader, &address, question).await,
+        Some((leader, address)) => tokio::select! {
+            biased;
+            answer = forward(shared, leader, &address, question) => answer,
+            // A leader that was cut off never answers, and its timeout is several times as long as an election.
+            () = wait_for_successor(shared, leader) => {
+                Err(TableStoreError::NoQuorum(format!("node {leader} is no longer the leader")))
+            }
+        },
     }
+}
+
+/// Completes once this node knows of a leader other than `former`.
+async fn wait_for_successor(shared: &SharedState, former: NodeId) {
+    let mut leadership = shared.core.leadership.subscribe();
+    // The sender belongs to `shared`, so it outlives the wait.
+    let _ = leadership.wait_for(|status| status.leader.as_ref().is_some_and(|(leader, _)| *leader != former)).await;
 }
 
 async fn forward(

@@ -42,6 +42,7 @@ const EDITS_PROTOCOL: u32 = 9;
 pub struct Handle {
     pub(crate) shared: Arc<SharedState>,
     side: SideHandle,
+    member_listeners: Arc<arc_swap::ArcSwap<Vec<placement::MemberListeners>>>,
 }
 
 impl Tables {
@@ -59,7 +60,10 @@ impl Tables {
             tracing::warn!("tables: carrier passwords are stored unencrypted; set `key_file` in [node] of node.toml");
         }
         let shared = SharedState::new(options, replica, transport, identity::read(&engine)?);
-        Ok((Self::new(shared.clone()), Handle { side: SideHandle::new(shared.clone()), shared }))
+        Ok((
+            Self::new(shared.clone()),
+            Handle { side: SideHandle::new(shared.clone()), shared, member_listeners: Arc::default() },
+        ))
     }
 
     /// Runs [`Tables::open`] on a blocking thread, or inline for in-memory storage.
@@ -79,6 +83,17 @@ impl Tables {
 }
 
 impl Handle {
+    /// The SIP listeners of the members that carry calls, against which a change of the tables is checked.
+    #[must_use]
+    pub fn member_listeners(&self) -> Arc<Vec<placement::MemberListeners>> {
+        self.member_listeners.load_full()
+    }
+
+    /// Stores what the members have last reported.
+    pub fn set_member_listeners(&self, members: Vec<placement::MemberListeners>) {
+        self.member_listeners.store(Arc::new(members));
+    }
+
     /// Runs [`Tables::open`] on a thread that may block. No change can be proposed before [`Handle::spawn`].
     ///
     /// # Errors

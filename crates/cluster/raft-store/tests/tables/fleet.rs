@@ -75,7 +75,8 @@ impl Transport for Plug {
             let Some((there, handle)) = found else { return Err(away()) };
             if net.is_cut(me, there) || body.len() > MAX_MESSAGE_BYTES {
                 // As a network does: nothing comes back.
-                tokio::time::sleep(timeout.min(Duration::from_millis(300))).await;
+                let wait = if call == RpcKind::Forward { timeout } else { timeout.min(Duration::from_millis(300)) };
+                tokio::time::sleep(wait).await;
                 return Err(away());
             }
             let held_until = *net.0.entries_held_until.lock();
