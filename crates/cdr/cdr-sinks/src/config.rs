@@ -1,6 +1,6 @@
 //! `[[records.sink]]` of node.toml. No message or `Debug` output contains a URL, because it can hold a password.
 
-use crate::batch::{BadRowIsolatingSink, Destination, bisect, unavailable};
+use crate::batch::{AcceptedRowsFilter, BadRowIsolatingSink, Destination, bisect, unavailable};
 use crate::clickhouse::ClickHouse;
 use crate::http::HttpSink;
 use crate::postgres::Postgres;
@@ -110,7 +110,8 @@ impl SinkConfig {
         if is_backfill {
             destination.prepare_backfill(rows)?;
         }
-        bisect(&mut *destination, rows, self.batch_rows(), || began.elapsed() > REPLAY_STEP_TIME_BUDGET)
+        let mut destination = AcceptedRowsFilter::new(destination);
+        bisect(&mut destination, rows, self.batch_rows(), || began.elapsed() > REPLAY_STEP_TIME_BUDGET)
     }
 
     pub(crate) fn batch_rows(&self) -> usize {

@@ -9,6 +9,7 @@ use crate::tls::TlsSettings;
 use crate::url;
 use broker::KafkaBrokerConnection;
 use cdr::{Cdr, Error};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use rskafka::client::{Credentials, SaslConfig};
 use rskafka::protocol::record::Record;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,13 +35,16 @@ pub(crate) struct Kafka {
     tls: Option<TlsSettings>,
     sasl: Option<SaslConfig>,
     connection: Option<(KafkaPartitionLeaders, CurrentThreadRuntime)>,
+    /// The IDs of the rows whose partitions have confirmed the last write.
+    stored: Vec<String>,
 }
 
 /// The brokers that lead the topic's partitions.
 struct KafkaPartitionLeaders {
-    /// The address of each partition's leader.
-    addresses: Vec<String>,
-    by_address: BTreeMap<String, KafkaBrokerConnection>,
+    /// The address of each partition's leader; `None` during an election.
+    addresses: Vec<Option<String>>,
+    /// The connection to each leader, or why there is none.
+    by_address: BTreeMap<String, Result<KafkaBrokerConnection, Error>>,
 }
 
 impl Kafka {
@@ -65,10 +69,10 @@ impl Kafka {
                 .to_owned());
         }
         let brokers = brokers.split(',').map(str::to_owned).collect();
-        Ok(Self { brokers, topic: topic.to_owned(), tls, sasl, connection: None })
+        Ok(Self { brokers, topic: topic.to_owned(), tls, sasl, connection: None, stored: Vec::new() })
     }
 
-    /// Connects to the leader of each partition.
+    /// Connects to the leader of each partition. A leader that is down affects only its own partitions.
     async fn connect(&self) -> Result<KafkaPartitionLeaders, Error> {
         let tls = self.tls.as_ref().map(TlsSettings::load).transpose().map_err(unavailable)?;
         let tls = tls.map(|config| TlsConnector::from(Arc::new(config)));
@@ -87,13 +91,17 @@ impl Kafka {
                 break;
             }
         }
-        let (addresses, mut by_address) = (addresses?, BTreeMap::new());
-        for address in addresses.iter().collect::<BTreeSet<_>>() {
-            by_address.insert(
-                address.clone(),
-                KafkaBrokerConnection::connect(address, tls.as_ref(), self.sasl.as_ref()).await?,
-            );
-        }
+        let addresses = addresses?;
+        let tls = tls.as_ref();
+        let leaders: BTreeSet<&String> = addresses.iter().flatten().collect();
+        let connections = leaders.into_iter().map(|address| async move {
+            let connecting = KafkaBrokerConnection::connect(address, tls, self.sasl.as_ref());
+            let connection = timeout(KAFKA_BOOTSTRAP_TIMEOUT, connecting)
+                .await
+                .unwrap_or_else(|_| Err(unavailable(format_args!("{address} does not respond"))));
+            (address.clone(), connection)
+        });
+        let by_address = futures_util::future::join_all(connections).await.into_iter().collect();
         Ok(KafkaPartitionLeaders { addresses, by_address })
     }
 }
@@ -112,6 +120,7 @@ fn sasl(login: &str, mechanism: Option<String>, has_tls: bool) -> Result<SaslCon
 
 impl Destination for Kafka {
     fn write(&mut self, rows: &[Cdr]) -> Result<(), Error> {
+        self.stored.clear();
         let (mut leaders, runtime) = match self.connection.take() {
             Some(connection) => connection,
             None => {
@@ -125,45 +134,82 @@ impl Destination for Kafka {
                 )
             }
         };
-        let result = rows.chunks(KAFKA_MESSAGES_PER_REQUEST).try_for_each(|rows| {
-            // Waiting for a quota is no failure, which would repeat the rows that were stored.
+        let mut result = Ok(());
+        for rows in rows.chunks(KAFKA_MESSAGES_PER_REQUEST) {
+            // Waiting for a quota is no failure.
             let pauses = leaders
                 .by_address
                 .values()
+                .flatten()
                 .map(|broker| broker.throttled_until.saturating_duration_since(Instant::now()));
-            let pause = pauses.max().unwrap_or_default();
-            runtime.run(pause + KAFKA_REQUEST_TIMEOUT, produce(&mut leaders, &self.topic, rows))
-        });
+            let limit = pauses.max().unwrap_or_default() + KAFKA_REQUEST_TIMEOUT;
+            let producing = async { Ok(produce(&mut leaders, &self.topic, rows, &mut self.stored).await) };
+            // After a timeout, the connections are dropped.
+            result = worse_result(result, runtime.run(limit, producing)?);
+        }
         if !matches!(result, Err(Error::Unavailable(_))) {
             self.connection = Some((leaders, runtime));
         }
         result
     }
+
+    fn take_partly_stored(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.stored)
+    }
 }
 
-/// Sends rows and waits until all in-sync replicas have them. All copies of a row go to the same partition, so that log
-/// compaction keeps one.
-async fn produce(leaders: &mut KafkaPartitionLeaders, topic: &str, rows: &[Cdr]) -> Result<(), Error> {
+/// Combines the results of two parts of a write. An outage outranks a refusal, because it needs new connections.
+fn worse_result(first: Result<(), Error>, second: Result<(), Error>) -> Result<(), Error> {
+    match (&first, &second) {
+        (Ok(()), _) | (Err(Error::Invalid(_)), Err(Error::Unavailable(_))) => second,
+        (Err(_), _) => first,
+    }
+}
+
+/// Sends rows, waits until all in-sync replicas have them, and adds the IDs of those that they have to `stored`. All
+/// copies of a row go to the same partition, so that log compaction keeps one.
+async fn produce(
+    leaders: &mut KafkaPartitionLeaders,
+    topic: &str,
+    rows: &[Cdr],
+    stored: &mut Vec<String>,
+) -> Result<(), Error> {
+    let partition_count = leaders.addresses.len() as u32;
+    let partition_of = |row: &Cdr| crc32fast::hash(row.id().as_bytes()) % partition_count;
+    let mut result = Ok(());
     let mut requests: BTreeMap<&str, BTreeMap<u32, Vec<Record>>> = BTreeMap::new();
     for row in rows {
-        let (key, mut value) = (row.id().as_bytes(), Vec::with_capacity(TYPICAL_KAFKA_MESSAGE_BYTES));
-        write_json(row, &mut value)?;
-        let partition = crc32fast::hash(key) % leaders.addresses.len() as u32;
-        let record = Record {
-            key: Some(key.to_vec()),
-            value: Some(value),
-            headers: Vec::new(),
-            timestamp_delta: 0,
-            offset_delta: 0,
-        };
-        requests.entry(&leaders.addresses[partition as usize]).or_default().entry(partition).or_default().push(record);
+        let partition = partition_of(row);
+        match &leaders.addresses[partition as usize] {
+            Some(leader) => requests.entry(leader).or_default().entry(partition).or_default().push(to_record(row)?),
+            None => result = Err(unavailable(format_args!("partition {partition} has no leader"))),
+        }
     }
     let sends = leaders.by_address.iter_mut().filter_map(|(address, broker)| {
         let partitions = requests.remove(address.as_str())?;
         Some(async move {
+            let broker = broker.as_mut().map_err(|error| error.clone())?;
             sleep_until(broker.throttled_until).await;
             broker.produce(topic, partitions).await
         })
     });
-    futures_util::future::join_all(sends).await.into_iter().collect()
+    let mut sends: FuturesUnordered<_> = sends.collect();
+    while let Some(response) = sends.next().await {
+        match response {
+            Err(error) => result = worse_result(result, Err(error)),
+            Ok(by_partition) => {
+                let is_stored = |row: &&Cdr| by_partition.get(&partition_of(row)).is_some_and(Result::is_ok);
+                stored.extend(rows.iter().filter(is_stored).map(|row| row.id().to_owned()));
+                result = by_partition.into_values().fold(result, worse_result);
+            }
+        }
+    }
+    result
+}
+
+fn to_record(row: &Cdr) -> Result<Record, Error> {
+    let mut value = Vec::with_capacity(TYPICAL_KAFKA_MESSAGE_BYTES);
+    write_json(row, &mut value)?;
+    let key = row.id().as_bytes().to_vec();
+    Ok(Record { key: Some(key), value: Some(value), headers: Vec::new(), timestamp_delta: 0, offset_delta: 0 })
 }

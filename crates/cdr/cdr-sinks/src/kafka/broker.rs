@@ -60,8 +60,8 @@ impl KafkaBrokerConnection {
         Ok(Self { messenger, throttled_until: Instant::now() })
     }
 
-    /// The address of each partition's leader, in the order of the partitions.
-    pub(super) async fn leaders(&self, topic: &str) -> Result<Vec<String>, Error> {
+    /// The address of each partition's leader if it has one, in the order of the partitions.
+    pub(super) async fn leaders(&self, topic: &str) -> Result<Vec<Option<String>>, Error> {
         // Naming the topic might create it.
         let request = MetadataRequest { topics: None, allow_auto_topic_creation: None };
         let metadata = self.messenger.request(request).await.map_err(unavailable)?;
@@ -71,15 +71,20 @@ impl KafkaBrokerConnection {
         found.partitions.sort_by_key(|partition| partition.partition_index.0);
         let leaders = found.partitions.iter().map(|partition| {
             let leader = metadata.brokers.iter().find(|broker| broker.node_id == partition.leader_id);
-            let address = leader.map(|leader| format!("{}:{}", leader.host.0, leader.port.0));
-            address.ok_or_else(|| unavailable(format_args!("partition {} has no leader", partition.partition_index.0)))
+            leader.map(|leader| format!("{}:{}", leader.host.0, leader.port.0))
         });
-        leaders.collect()
+        Ok(leaders.collect())
     }
 
-    /// Sends the records of several partitions in one request, and waits until all in-sync replicas have them.
-    pub(super) async fn produce(&mut self, topic: &str, partitions: BTreeMap<u32, Vec<Record>>) -> Result<(), Error> {
-        let count = partitions.len();
+    /// Sends the records of several partitions in one request, and waits until all in-sync replicas have them. Returns
+    /// the result of each partition.
+    pub(super) async fn produce(
+        &mut self,
+        topic: &str,
+        partitions: BTreeMap<u32, Vec<Record>>,
+    ) -> Result<BTreeMap<u32, Result<(), Error>>, Error> {
+        let unconfirmed = |index: &u32| (*index, Err(unavailable("the broker did not confirm every partition")));
+        let mut results: BTreeMap<u32, Result<(), Error>> = partitions.keys().map(unconfirmed).collect();
         let data = |(index, records)| ProduceRequestPartitionData {
             index: Int32(u32::cast_signed(index)),
             records: batch_of(records),
@@ -94,15 +99,20 @@ impl KafkaBrokerConnection {
         let response = self.messenger.request(request).await.map_err(unavailable)?;
         let pause_ms = response.throttle_time_ms.and_then(|time| time.0.try_into().ok()).unwrap_or(0);
         self.throttled_until = Instant::now() + Duration::from_millis(pause_ms);
-        let results: Vec<_> = response.responses.iter().flat_map(|topic| &topic.partition_responses).collect();
-        match results.iter().find_map(|result| result.error) {
-            None if results.len() == count => Ok(()),
-            None => Err(unavailable("the broker did not confirm every partition")),
-            Some(error @ (MessageTooLarge | RecordListTooLarge | InvalidRecord)) => {
-                Err(Error::Invalid(error.to_string()))
-            }
-            Some(error) => Err(unavailable(format_args!("the broker responded with {error}"))),
+        for partition in response.responses.iter().flat_map(|topic| &topic.partition_responses) {
+            let index = partition.index.0.cast_unsigned();
+            let result = match partition.error {
+                None => Ok(()),
+                Some(error @ (MessageTooLarge | RecordListTooLarge | InvalidRecord)) => {
+                    Err(Error::Invalid(error.to_string()))
+                }
+                Some(error) => {
+                    Err(unavailable(format_args!("the broker responded with {error} for partition {index}")))
+                }
+            };
+            results.insert(index, result);
         }
+        Ok(results)
     }
 }
 
