@@ -138,7 +138,7 @@ pub async fn send_test(tables: &Handle, to: &str) -> Result<Mails, Problem> {
     let (mailer, to) = (mailer(tables)?, address(to)?);
     let content = Content::Text { subject: "Test message".to_owned(), body: "The mail settings work.\n".to_owned() };
     let message = Message { key: format!("test {}", api::now().0), to, account: None, content };
-    sender::deliver(tables, None, &mailer, &message).await.map_err(|failure| Problem::new(409, failure.error))?;
+    sender::deliver(tables, None, &mailer, &message).await.map_err(|error| Problem::new(409, error.failure.error))?;
     Ok(Mails {
         mail: vec![api::Mail { status: "sent".to_owned(), attempts: 1, ..draft(&message) }],
         ..Mails::default()

@@ -93,12 +93,28 @@ impl Email {
     }
 }
 
+/// Why a message was not accepted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SendError {
+    /// The failure as the queue records it.
+    pub failure: Failure,
+    /// The reply was permanent, but did not say whether it concerns this message or all. The failure is
+    /// [`FailureKind::Deferred`]; only the server's treatment of other mail can decide.
+    pub is_ambiguous_refusal: bool,
+}
+
+impl From<Failure> for SendError {
+    fn from(failure: Failure) -> Self {
+        Self { failure, is_ambiguous_refusal: false }
+    }
+}
+
 /// Sends an [encoded](Email::encode) message over a new connection. `to` must satisfy [`schema::is_mail_address`].
 ///
 /// # Errors
 /// Any failure before the recipient is named concerns the server or its settings, and is
-/// [`FailureKind::Unavailable`]. After that, only a refusal of the recipient or the content is final.
-pub async fn send(mailer: &Mailer, tls: Arc<ClientConfig>, to: &str, message: &[u8]) -> Result<(), Failure> {
+/// [`FailureKind::Unavailable`]. After that, only an enhanced status about the recipient or the content is final.
+pub async fn send(mailer: &Mailer, tls: Arc<ClientConfig>, to: &str, message: &[u8]) -> Result<(), SendError> {
     let failure = |kind, error: &Error| {
         let error = format!("{}: {error}", mailer.server).replace(char::is_control, " ");
         Failure { kind, error: error.chars().take(MAX_ERROR_CHARS).collect() }
@@ -109,8 +125,18 @@ pub async fn send(mailer: &Mailer, tls: Arc<ClientConfig>, to: &str, message: &[
     // The result is settled, whatever the server does now.
     let _ = timeout(QUIT_TIMEOUT, session.quit()).await;
     result.map_err(|error| {
-        let is_final = matches!(error, Error::Reply { code, status, .. } if rejects_message(code, status));
-        failure(if is_final { FailureKind::Rejected } else { FailureKind::Deferred }, &error)
+        let subject = match error {
+            Error::Reply { code, status, .. } => refusal_subject(code, status),
+            Error::Io(_)
+            | Error::Tls(_)
+            | Error::Timeout
+            | Error::NotSmtp
+            | Error::NoMechanism
+            | Error::Token(_)
+            | Error::Client(_) => RefusalSubject::Service,
+        };
+        let kind = if subject == RefusalSubject::Message { FailureKind::Rejected } else { FailureKind::Deferred };
+        SendError { failure: failure(kind, &error), is_ambiguous_refusal: subject == RefusalSubject::Unknown }
     })
 }
 
@@ -148,13 +174,24 @@ fn failed_at(step: &'static str) -> impl Fn(mail_send::Error) -> Error {
     }
 }
 
-/// Whether a reply refuses this recipient or content, by its enhanced status (RFC 3463) if it has one. Relays report
-/// a refused sender or an exhausted quota with 5xx too, at any step.
-const fn rejects_message(code: u16, status: [u8; 3]) -> bool {
-    match status {
-        [0, ..] => matches!(code, 501 | 550..=556),
-        [5, 1, 1..=6 | 10] | [5, 2, 1..=3] | [5, 3, 4] | [5, 6, _] => code >= 500,
-        _ => false,
+/// What a negative reply is about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum RefusalSubject {
+    /// This recipient or content.
+    Message,
+    /// The sender, a policy, a quota or a temporary fault.
+    Service,
+    /// Either. Exim and Amazon SES send no enhanced status.
+    Unknown,
+}
+
+/// Classifies a reply by its enhanced status (RFC 3463). The code alone says little, because relays report a refused
+/// sender or an exhausted quota with 5xx too, at any step.
+const fn refusal_subject(code: u16, status: [u8; 3]) -> RefusalSubject {
+    match (code, status) {
+        (501 | 550..=556, [0, ..]) => RefusalSubject::Unknown,
+        (500.., [5, 1, 1..=6 | 10] | [5, 2, 1..=3] | [5, 3, 4] | [5, 6, _]) => RefusalSubject::Message,
+        _ => RefusalSubject::Service,
     }
 }
 
@@ -224,20 +261,22 @@ fn session_on(stream: impl Stream + 'static) -> Session {
 
 #[cfg(test)]
 mod tests {
+    use super::RefusalSubject::{Message, Service, Unknown};
+
     #[test]
     fn only_refusals_of_the_recipient_or_content_are_final() {
-        for (reason, code, status, is_final) in [
-            ("unknown user", 550, [5, 1, 1], true),
-            ("unknown user, without a status", 550, [0; 3], true),
-            ("message too large", 552, [5, 3, 4], true),
-            ("greylisted", 451, [4, 7, 1], false),
-            ("login required", 530, [0; 3], false),
-            ("Postfix: sender not owned", 553, [5, 7, 1], false),
-            ("Postfix: sender's domain unknown", 550, [5, 1, 8], false),
-            ("Gmail: daily quota", 550, [5, 4, 5], false),
-            ("Microsoft 365: submission quota", 554, [5, 2, 0], false),
+        for (reason, code, status, subject) in [
+            ("unknown user", 550, [5, 1, 1], Message),
+            ("Exim: unknown user, or relay not permitted", 550, [0; 3], Unknown),
+            ("message too large", 552, [5, 3, 4], Message),
+            ("greylisted", 451, [4, 7, 1], Service),
+            ("login required", 530, [0; 3], Service),
+            ("Postfix: sender not owned", 553, [5, 7, 1], Service),
+            ("Postfix: sender's domain unknown", 550, [5, 1, 8], Service),
+            ("Gmail: daily quota", 550, [5, 4, 5], Service),
+            ("Microsoft 365: submission quota", 554, [5, 2, 0], Service),
         ] {
-            assert_eq!(super::rejects_message(code, status), is_final, "{reason}");
+            assert_eq!(super::refusal_subject(code, status), subject, "{reason}");
         }
     }
 }

@@ -6,18 +6,49 @@ use mail_queue::{Change, ChangeOutcome, Failure, FailureKind, Mail, Message};
 use net::certificates::trust::{CaCertificates, rustls_config};
 use raft_store::Handle;
 use schema::{MailTls, Mailer};
+use smtp::SendError;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval at which due mail is looked for.
 const MAIL_QUEUE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Decides whether an ambiguous refusal concerns its message. It does if the server has accepted another mail between
+/// two refusals. A new leader starts without this history, which only delays the decision.
+#[derive(Default)]
+struct RefusalHistory {
+    /// The mails that were refused since the server last accepted one.
+    refused: BTreeSet<u64>,
+    /// The mails that were refused before it did.
+    overtaken: BTreeSet<u64>,
+}
+
+impl RefusalHistory {
+    /// Records the result of an attempt, and returns the failure for the queue.
+    fn judge(&mut self, mail: u64, result: Result<(), SendError>) -> Option<Failure> {
+        self.refused.remove(&mail);
+        let was_overtaken = self.overtaken.remove(&mail);
+        let Err(SendError { mut failure, is_ambiguous_refusal }) = result else {
+            self.overtaken.append(&mut self.refused);
+            return None;
+        };
+        if is_ambiguous_refusal && was_overtaken {
+            failure.kind = FailureKind::Rejected;
+        } else if is_ambiguous_refusal {
+            self.refused.insert(mail);
+        }
+        Some(failure)
+    }
+}
+
 /// Sends mail while this node leads, until it stops.
 pub(crate) async fn run(tables: &Handle, audio: VoicemailReader<'_>) {
+    let mut refusals = RefusalHistory::default();
     loop {
         tokio::time::sleep(MAIL_QUEUE_POLL_INTERVAL).await;
         while let Some(mail) = begin_next(tables).await {
-            attempt(tables, audio, &mail).await;
+            attempt(tables, audio, &mail, &mut refusals).await;
         }
     }
 }
@@ -34,11 +65,12 @@ async fn begin_next(tables: &Handle) -> Option<Mail> {
     (outcome == ChangeOutcome::Done(vec![mail.id])).then_some(mail)
 }
 
-async fn attempt(tables: &Handle, audio: VoicemailReader<'_>, mail: &Mail) {
-    let failure = match mailer(tables) {
-        Ok(mailer) => deliver(tables, Some(audio), &mailer, &mail.message).await.err(),
-        Err(problem) => Some(Failure { kind: FailureKind::Unavailable, error: problem.error }),
+async fn attempt(tables: &Handle, audio: VoicemailReader<'_>, mail: &Mail, refusals: &mut RefusalHistory) {
+    let result = match mailer(tables) {
+        Ok(mailer) => deliver(tables, Some(audio), &mailer, &mail.message).await,
+        Err(problem) => Err(Failure { kind: FailureKind::Unavailable, error: problem.error }.into()),
     };
+    let failure = refusals.judge(mail.id, result);
     if let Some(Failure { error, .. }) = &failure {
         tracing::warn!(mail = mail.id, %error, "mail: failed to send a message; see `tandem mail --failed`");
     }
@@ -56,7 +88,7 @@ pub(super) async fn deliver(
     audio: Option<VoicemailReader<'_>>,
     mailer: &Arc<Mailer>,
     message: &Message,
-) -> Result<(), Failure> {
+) -> Result<(), SendError> {
     let email = compose::email(tables, audio, message).await;
     let email = email.map_err(|problem| Failure { kind: FailureKind::Deferred, error: problem.error })?;
     // Every node and attempt uses the same Message-ID, by which a mailbox can discard a duplicate.
@@ -67,4 +99,26 @@ pub(super) async fn deliver(
     let prepare = move || (email.encode(&from, &to, &id[..32], now), rustls_config(ca.as_ref()));
     let (bytes, tls) = supervise::blocking(prepare).await;
     smtp::send(mailer, Arc::new(tls), &message.to, &bytes).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refuse(history: &mut RefusalHistory, mail: u64) -> FailureKind {
+        let failure = Failure { kind: FailureKind::Deferred, error: "550 relay not permitted".to_owned() };
+        history.judge(mail, Err(SendError { failure, is_ambiguous_refusal: true })).unwrap().kind
+    }
+
+    #[test]
+    fn ambiguous_refusal_is_final_only_while_the_server_accepts_other_mail() {
+        let mut history = RefusalHistory::default();
+        assert_eq!(history.judge(1, Ok(())), None);
+        for mail in [2, 3, 2, 3] {
+            assert_eq!(refuse(&mut history, mail), FailureKind::Deferred, "the server refuses everything");
+        }
+        assert_eq!(history.judge(3, Ok(())), None);
+        assert_eq!(refuse(&mut history, 2), FailureKind::Rejected);
+        assert_eq!(refuse(&mut history, 2), FailureKind::Deferred, "an operator has retried it");
+    }
 }
