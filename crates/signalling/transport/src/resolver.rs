@@ -69,7 +69,8 @@ impl Resolver {
     }
 
     /// Resolves `host` (IPv6 without brackets) to targets, best first. Without `transport`, NAPTR and SRV choose among
-    /// this node's transports; without `port`, SRV supplies it.
+    /// this node's transports; without `port`, SRV supplies it. Recently deleted records are used only if the current
+    /// ones give no target (RFC 8767 §4).
     ///
     /// # Errors
     /// Fails if there is no target that this node can send to.
@@ -80,22 +81,35 @@ impl Resolver {
         transport: Option<Transport>,
         seed: u64,
     ) -> Result<Vec<ResolvedTarget>, ResolveError> {
-        let mut locate = DnsServerLocator::host(host, port, transport, &self.transports(), seed);
+        let locate = DnsServerLocator::host(host, port, transport, &self.transports(), seed);
         let until = Instant::now() + RESOLVE_TIMEOUT;
+        let mut result = self.run_locator(&self.dns, locate.clone(), until).await;
+        if result.is_err() {
+            result = self.run_locator(&self.dns.with_withdrawn_records(), locate, until).await;
+        }
+        if Instant::now() >= until {
+            metrics::counter!("tandem_dns_timeouts_total").increment(1);
+        }
+        result
+    }
+
+    async fn run_locator(
+        &self,
+        dns: &CachingDnsClient,
+        mut locate: DnsServerLocator,
+        until: Instant,
+    ) -> Result<Vec<ResolvedTarget>, ResolveError> {
         let (mut asked, mut unanswered) = (false, false);
         while let Some(query) = locate.next_query() {
-            let answer = self.dns.ask(&query, until).await;
+            let answer = dns.ask(&query, until).await;
             asked = true;
             // An unanswered NAPTR query is treated as having no records.
             unanswered |= answer == DnsAnswer::Unknown && !matches!(query, DnsQuery::Naptr(_));
             locate.answer(answer);
             if matches!(query, DnsQuery::Srv(_)) {
                 // Query all hosts in parallel, so that one unresponsive zone does not use up the timeout.
-                locate.hosts().take(MAX_RESOLVED_TARGETS).for_each(|host| self.dns.prepare(host));
+                locate.hosts().take(MAX_RESOLVED_TARGETS).for_each(|host| dns.prepare(host));
             }
-        }
-        if Instant::now() >= until {
-            metrics::counter!("tandem_dns_timeouts_total").increment(1);
         }
         let reachable =
             |target: &&ResolvedTarget| self.reachable.contains(&(target.transport, target.address.is_ipv4()));

@@ -1,5 +1,5 @@
 //! The DNS cache. Answers are served stale if no server responds (RFC 8767), since a DNS outage does not move carriers.
-//! Records that vanish are also kept for a while.
+//! Deleted records are kept apart for a while, for names that have no target without them.
 
 use super::servers::DnsReply;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 /// How long an answer may be served past its TTL (RFC 8767 §5: one to three days).
 const MAX_STALE_DNS_AGE: Duration = Duration::from_secs(3 * 86_400);
-/// How long cached DNS records are still used after servers report that they no longer exist, to outlast a broken zone
-/// or faulty name server.
+/// How long cached DNS records are kept after servers report that they no longer exist, to outlast a broken zone or
+/// faulty name server.
 const VANISHED_DNS_RECORD_GRACE: Duration = Duration::from_secs(3_600);
 /// Retry interval after a failed query.
 const DNS_QUERY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -34,10 +34,16 @@ struct DnsCacheEntry {
     answer: Option<CachedDnsAnswer>,
     /// After a failed query, no retry is made before this time.
     failed_until: Option<Instant>,
-    /// Since when servers have reported that the records no longer exist.
-    denied_since: Option<Instant>,
+    withdrawn: Option<WithdrawnDnsRecords>,
     /// Closes when the query in flight completes or is abandoned.
     asking: Option<watch::Receiver<()>>,
+}
+
+/// The last records of an entry whose current answer is empty.
+struct WithdrawnDnsRecords {
+    records: DnsRecords,
+    /// Since when servers have reported that they no longer exist.
+    since: Instant,
 }
 
 #[derive(Clone)]
@@ -105,19 +111,26 @@ impl DnsCache {
                 .is_none()
                 .then_some(DnsOutcomeChange::Failed);
         };
-        let (had_failed, until) = (entry.failed_until.take().is_some(), now + good_for);
-        let had_some =
-            |answer: &&mut CachedDnsAnswer| !answer.records.is_empty() && answer.until + MAX_STALE_DNS_AGE > now;
-        if let Some(answer) = entry.answer.as_mut().filter(|answer| records.is_empty() && had_some(answer)) {
-            let is_first = entry.denied_since.is_none();
-            if now < *entry.denied_since.get_or_insert(now) + VANISHED_DNS_RECORD_GRACE {
-                answer.until = until;
-                return is_first.then_some(DnsOutcomeChange::Denied);
-            }
+        let had_failed = entry.failed_until.take().is_some();
+        let previous = entry.last(now).filter(|previous| !previous.is_empty());
+        let has_records = !records.is_empty();
+        entry.answer = Some(CachedDnsAnswer { records: records.into(), until: now + good_for });
+        if has_records {
+            let was_withdrawn = entry.withdrawn.take().is_some();
+            return (had_failed || was_withdrawn).then_some(DnsOutcomeChange::Answered);
         }
-        let was_denied = entry.denied_since.take().is_some() && !records.is_empty();
-        entry.answer = Some(CachedDnsAnswer { records: records.into(), until });
-        (had_failed || was_denied).then_some(DnsOutcomeChange::Answered)
+        if let Some(records) = previous {
+            entry.withdrawn = Some(WithdrawnDnsRecords { records, since: now });
+            return Some(DnsOutcomeChange::Denied);
+        }
+        entry.withdrawn.take_if(|withdrawn| now >= withdrawn.since + VANISHED_DNS_RECORD_GRACE);
+        had_failed.then_some(DnsOutcomeChange::Answered)
+    }
+
+    /// The records that servers have recently reported to exist no longer.
+    pub(super) fn withdrawn(&self, question: &DnsQuestion) -> Option<DnsRecords> {
+        let table = self.0.lock();
+        table.get(question)?.withdrawn.as_ref().map(|withdrawn| Arc::clone(&withdrawn.records))
     }
 
     /// The last answer, even if stale, up to the serve-stale limit.
@@ -184,16 +197,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn vanished_records_are_served_for_an_hour_but_replacements_apply_at_once() {
+    async fn vanished_records_are_kept_for_an_hour_but_replacements_apply_at_once() {
         let (memory, question, start) = (DnsCache::default(), question(), Instant::now());
         let after = |seconds| start + Duration::from_secs(seconds);
         let nothing = || Some(DnsReply { records: Vec::new(), good_for: Duration::from_secs(5) });
         let known = |now| memory.last(&question, now).map(|records| records.to_vec());
+        let withdrawn = || memory.withdrawn(&question).map(|records| records.to_vec());
         let had = |last| reply(last).map(|reply| reply.records);
         assert_eq!(memory.note(&question, nothing(), start), None, "there were none");
         memory.note(&question, reply(1), after(5));
         assert_eq!(memory.note(&question, nothing(), after(70)), Some(DnsOutcomeChange::Denied));
-        assert_eq!((memory.note(&question, nothing(), after(80)), known(after(80))), (None, had(1)));
+        assert_eq!((memory.note(&question, nothing(), after(80)), withdrawn()), (None, had(1)));
+        assert_eq!(known(after(80)), Some(Vec::new()));
         assert!(
             old(memory.look(&question, after(86))).is_some(),
             "it is asked as often as for any name without records"
@@ -204,9 +219,9 @@ mod tests {
         );
         memory.note(&question, nothing(), after(200));
         memory.note(&question, nothing(), after(3_799));
-        assert_eq!(known(after(3_799)), had(2));
+        assert_eq!(withdrawn(), had(2));
         assert_eq!(memory.note(&question, nothing(), after(3_800)), None);
-        assert_eq!(known(after(3_800)), Some(Vec::new()), "it was no mistake");
+        assert_eq!(withdrawn(), None, "it was no mistake");
     }
 
     #[tokio::test(start_paused = true)]

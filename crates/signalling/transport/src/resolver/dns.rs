@@ -24,6 +24,8 @@ pub(super) struct CachingDnsClient {
     servers: Arc<NameServers>,
     memory: Arc<DnsCache>,
     families: AddressFamilies,
+    /// Whether recently deleted records replace an empty answer.
+    uses_withdrawn: bool,
 }
 
 /// The IP address families (IPv4, IPv6) that this node can send to. Addresses of other families are not looked up.
@@ -40,7 +42,12 @@ impl CachingDnsClient {
     }
 
     pub(super) fn of(servers: NameServers, families: AddressFamilies) -> Self {
-        Self { servers: Arc::new(servers), memory: Arc::default(), families }
+        Self { servers: Arc::new(servers), memory: Arc::default(), families, uses_withdrawn: false }
+    }
+
+    /// A client with the same cache, for which recently deleted records still exist.
+    pub(super) fn with_withdrawn_records(&self) -> Self {
+        Self { uses_withdrawn: true, ..self.clone() }
     }
 
     /// Answers a query, waiting no later than `until`. Cached answers return immediately.
@@ -114,14 +121,19 @@ impl CachingDnsClient {
     async fn find(&self, name: &str, kind: RecordType, until: Instant) -> Option<DnsRecords> {
         let Some(name) = rooted(name) else { return Some(Arc::default()) };
         let question = (name, kind);
-        let (old, mut done) = match self.begin(&question) {
+        let current = self.find_current(&question, until).await;
+        if self.uses_withdrawn { self.memory.withdrawn(&question).or(current) } else { current }
+    }
+
+    async fn find_current(&self, question: &DnsQuestion, until: Instant) -> Option<DnsRecords> {
+        let (old, mut done) = match self.begin(question) {
             DnsCacheLookup::Known(known) => return known,
             DnsCacheLookup::Asked { old, done } | DnsCacheLookup::Ask { old, done, .. } => (old, done),
         };
         let until = if old.is_some() { until.min(Instant::now() + STALE_DNS_REFRESH_WAIT) } else { until };
         // The channel carries no values; it closes when the query ends.
         let _ = timeout_at(until, done.changed()).await;
-        self.memory.last(&question, Instant::now())
+        self.memory.last(question, Instant::now())
     }
 
     /// Checks the cache and starts a query if none is running. The query outlives its requester, so its answer is
@@ -155,7 +167,7 @@ impl CachingDnsClient {
             }
             Some(DnsOutcomeChange::Denied) => {
                 metrics::counter!("tandem_dns_withdrawn_total").increment(1);
-                tracing::warn!(%name, %kind, "dns: these records no longer exist; using the cached ones for one more hour");
+                tracing::warn!(%name, %kind, "dns: these records no longer exist; for one more hour, they are used if the name has no other target");
             }
             None => {}
         }

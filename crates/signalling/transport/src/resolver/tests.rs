@@ -22,6 +22,8 @@ enum Behaviour {
     Lying,
     /// It responds with an unrelated record.
     Unrelated,
+    /// Its SRV records have been deleted.
+    WithoutSrv,
 }
 
 /// A name server on a free port; it notes what it is asked.
@@ -96,9 +98,11 @@ fn reply(zone: &Zone, id: u16, query: &Query, behaviour: Behaviour) -> Option<Me
         Behaviour::Unrelated => {
             reply.add_answer(Record::from_rdata(owner("elsewhere.test"), 300, a(9)));
         }
-        Behaviour::Well | Behaviour::Silent => {}
+        Behaviour::Well | Behaviour::Silent | Behaviour::WithoutSrv => {}
     }
-    if behaviour != Behaviour::Well {
+    let is_served =
+        behaviour == Behaviour::Well || behaviour == Behaviour::WithoutSrv && query.query_type != RecordType::SRV;
+    if !is_served {
         return Some(reply);
     }
     while let Some([RData::CNAME(to)]) = zone.get(&(name.clone(), RecordType::CNAME)).map(Vec::as_slice) {
@@ -307,6 +311,21 @@ async fn the_last_good_addresses_outlive_the_name_servers() {
         testenv::timing::within("a stale answer", begun.elapsed(), RESOLVE_TIMEOUT / 2);
     }
     assert!(remotes(&resolver, "b.carrier.test:5060").await.is_empty(), "what was never known is not known");
+}
+
+#[tokio::test]
+async fn current_address_outranks_deleted_srv_records() {
+    let server = Server::start(zone()).await;
+    let resolver = server.resolver(&[Transport::Udp]);
+    for host in ["customer.test", "carrier.test"] {
+        assert_eq!(remotes(&resolver, host).await, ["127.0.54.1:5083"]);
+    }
+    *server.behaviour.lock() = Behaviour::WithoutSrv;
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(600)).await;
+    tokio::time::resume();
+    assert_eq!(remotes(&resolver, "customer.test").await, ["127.0.54.9:5060"]);
+    assert_eq!(remotes(&resolver, "carrier.test").await, ["127.0.54.1:5083"], "this name has no address");
 }
 
 #[tokio::test]
