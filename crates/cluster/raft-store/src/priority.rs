@@ -30,7 +30,7 @@ const BACKGROUND_YIELD_INTERVAL: Duration = Duration::from_micros(500);
 const BACKGROUND_YIELD_PAUSE: Duration = Duration::from_micros(200);
 
 thread_local! {
-    /// When this thread last yielded. Set only while its priority is low.
+    /// When this thread last yielded. Set only while it does background work.
     static LAST_YIELD: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
@@ -63,27 +63,32 @@ fn give_way_by(pause: impl FnOnce()) {
 pub struct LowThreadPriorityGuard {
     /// The previous nice value; `None` if unchanged.
     before: Option<i32>,
+    /// Whether no other guard was active on this thread.
+    is_outermost: bool,
 }
 
 impl LowThreadPriorityGuard {
     /// Lowers this thread's priority, but only if it can be restored (`RLIMIT_NICE`, `CAP_SYS_NICE`), since the thread
-    /// is reused for other work.
+    /// is reused for other work. Where it cannot, as in most containers, the work still [yields](give_way) to calls.
     #[must_use]
     pub fn begin() -> Self {
         static CAN_RESTORE_PRIORITY: OnceLock<bool> = OnceLock::new();
         let may_return = || std::thread::spawn(|| lower().is_some_and(raise)).join().unwrap_or(false);
         let before = if *CAN_RESTORE_PRIORITY.get_or_init(may_return) { lower() } else { None };
-        if before.is_some() {
+        let is_outermost = LAST_YIELD.get().is_none();
+        if is_outermost {
             LAST_YIELD.set(Some(Instant::now()));
         }
-        Self { before }
+        Self { before, is_outermost }
     }
 }
 
 impl Drop for LowThreadPriorityGuard {
     fn drop(&mut self) {
-        if let Some(before) = self.before {
+        if self.is_outermost {
             LAST_YIELD.set(None);
+        }
+        if let Some(before) = self.before {
             raise(before);
         }
     }
@@ -184,14 +189,13 @@ mod tests {
         wait(Instant::now());
         assert!(!paused(), "its priority is the usual one");
         let low = LowThreadPriorityGuard::begin();
-        if let Some(began) = LAST_YIELD.get() {
-            assert!(!paused() || began.elapsed() >= BACKGROUND_YIELD_INTERVAL, "it has just begun");
-            let last = LAST_YIELD.get().expect("its priority is low");
-            wait(last);
-            assert!(paused(), "a while has passed");
-            assert!(LAST_YIELD.get() > Some(last), "the next while begins");
-        }
-        assert_eq!(LAST_YIELD.get().is_some(), low.before.is_some());
+        let began = LAST_YIELD.get().expect("it yields even if its priority cannot be lowered");
+        assert!(!paused() || began.elapsed() >= BACKGROUND_YIELD_INTERVAL, "it has just begun");
+        drop(LowThreadPriorityGuard::begin());
+        let last = LAST_YIELD.get().expect("the outer guard is active");
+        wait(last);
+        assert!(paused(), "a while has passed");
+        assert!(LAST_YIELD.get() > Some(last), "the next while begins");
         drop(low);
         wait(Instant::now());
         assert!(!paused(), "its priority is the usual one again");
