@@ -1,13 +1,16 @@
-//! Validates an ID token (OIDC Core §3.1.3.7) with `openidconnect`, and adds the checks that it leaves out.
+//! Validates an ID token (OIDC Core §3.1.3.7).
+//!
+//! Only the claims that decide something are read, because providers send profile claims of other types than the
+//! specification gives.
 
 use super::options::OidcOptions;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use openidconnect::core::{CoreIdToken, CoreIdTokenVerifier, CoreJsonWebKey, CoreJwsSigningAlgorithm};
-use openidconnect::{ClaimsVerificationError, ClientId, IssuerUrl, JsonWebKey as _, JsonWebKeySet, Nonce};
+use openidconnect::core::{CoreJsonWebKey, CoreJwsSigningAlgorithm};
+use openidconnect::{JsonWebKey as _, JwsSigningAlgorithm as _};
 use primitives::clock::Wall;
 use serde::Deserialize as _;
 use serde_json::Value;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 /// How far the clocks of the provider and this node may differ.
 const MAX_PROVIDER_CLOCK_SKEW: Duration = Duration::from_secs(60);
@@ -26,15 +29,23 @@ pub(super) fn verify(
     let (header, claims) = part(token, 0)
         .zip(part(token, 1))
         .ok_or("the ID token is not a signed JWT; turn off its encryption at the provider")?;
-    // Each key is tried alone, because the library refuses to choose among keys without an ID.
     let mut keys = keys["keys"].as_array().into_iter().flatten().filter(|key| is_strong(key));
-    let verdict = keys.find_map(|key| verify_with(key, token, options, nonce, now));
-    verdict.ok_or_else(|| {
-        format!("no public key of the provider verifies the ID token, whose `alg` is {}", header["alg"])
-    })??;
-    let has_one_audience = claims["aud"].as_array().is_none_or(|all| all.len() == 1);
+    if !keys.any(|key| verify_signature(key, token, &header).is_some()) {
+        return Err(format!("no public key of the provider verifies the ID token, whose `alg` is {}", header["alg"]));
+    }
+    // RFC 7515 §4.1.11.
+    if let Some(extensions) = header.get("crit") {
+        return Err(format!("the ID token requires unsupported extensions: {extensions}"));
+    }
+    let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
+    let has_one_audience = audiences.len() == 1;
+    let earliest_end = now.saturating_sub(MAX_PROVIDER_CLOCK_SKEW).as_secs_f64();
     let latest_start = (now + MAX_PROVIDER_CLOCK_SKEW).as_secs_f64();
     let checks = [
+        ("iss", claims["iss"] == options.issuer),
+        ("aud", audiences.iter().any(|audience| *audience == options.client_id)),
+        ("nonce", claims["nonce"] == nonce),
+        ("exp", claims["exp"].as_f64().is_some_and(|end| end > earliest_end)),
         ("azp", claims["azp"] == options.client_id || claims["azp"].is_null() && has_one_audience),
         ("sub", claims["sub"].as_str().is_some_and(|subject| (1..=255).contains(&subject.len()))),
         ("nbf", claims.get("nbf").is_none_or(|start| start.as_f64().is_some_and(|start| start <= latest_start))),
@@ -56,45 +67,27 @@ pub(super) fn with_user_info(claims: Value, info: Value) -> Result<Value, String
     }
 }
 
-/// The library's verdict; `None` if another key has signed. As a public client, it accepts neither `none` nor HMAC.
-fn verify_with(
-    key: &Value,
-    token: &str,
-    options: &OidcOptions,
-    nonce: &str,
-    now: Duration,
-) -> Option<Result<(), String>> {
-    let renamed = verify_ed25519(key, token);
-    let keys = JsonWebKeySet::new(CoreJsonWebKey::deserialize(key).into_iter().collect());
-    let (client, issuer) = (ClientId::new(options.client_id.clone()), IssuerUrl::new(options.issuer.clone()).ok()?);
-    let verifier = CoreIdTokenVerifier::new_public_client(client, issuer, keys)
-        .allow_any_alg()
-        .allow_all_jose_types()
-        .set_other_audience_verifier_fn(|_| true)
-        .set_time_fn(move || (UNIX_EPOCH + now - MAX_PROVIDER_CLOCK_SKEW).into());
-    let verifier = if renamed.is_some() { verifier.insecure_disable_signature_check() } else { verifier };
-    let parsed = match renamed.as_deref().unwrap_or(token).parse::<CoreIdToken>() {
-        Ok(parsed) => parsed,
-        Err(_) if renamed.is_none() && part(token, 0)?["alg"] == "Ed25519" => return None,
-        Err(error) => return Some(Err(format!("the ID token is malformed: {error}"))),
-    };
-    match parsed.claims(&verifier, &Nonce::new(nonce.to_owned())) {
-        Err(ClaimsVerificationError::SignatureVerification(_)) => None,
-        verdict => Some(verdict.map(drop).map_err(|error| format!("the ID token is unacceptable: {error}"))),
+/// `Some` if this JWK has signed the token. Neither `none` nor HMAC is accepted, since the keys are public.
+fn verify_signature(key: &Value, token: &str, header: &Value) -> Option<()> {
+    if header.get("kid").is_some_and(|id| !id.is_null() && key["kid"] != *id) {
+        return None;
     }
+    let algorithm = CoreJwsSigningAlgorithm::deserialize(&library_algorithm(&header["alg"])).ok()?;
+    if algorithm == CoreJwsSigningAlgorithm::None || algorithm.uses_shared_secret() {
+        return None;
+    }
+    let mut key = key.clone();
+    if let Some(name) = key.get_mut("alg") {
+        *name = library_algorithm(name);
+    }
+    let (signed, signature) = token.rsplit_once('.')?;
+    let key = CoreJsonWebKey::deserialize(&key).ok()?;
+    key.verify_signature(&algorithm, signed.as_bytes(), &decode(signature)?).ok()
 }
 
-/// The library knows `Ed25519` (RFC 9864) only as `EdDSA`. If `key` has signed such a token, returns it under that
-/// name.
-fn verify_ed25519(key: &Value, token: &str) -> Option<String> {
-    let mut header = part(token, 0).filter(|header| header["alg"] == "Ed25519")?;
-    let mut key = key.as_object()?.clone();
-    key.retain(|name, value| name != "alg" || value != "Ed25519");
-    let (signed, signature) = token.rsplit_once('.')?;
-    let key = CoreJsonWebKey::deserialize(&Value::Object(key)).ok()?;
-    key.verify_signature(&CoreJwsSigningAlgorithm::EdDsa, signed.as_bytes(), &decode(signature)?).ok()?;
-    header["alg"] = "EdDSA".into();
-    Some(format!("{}.{}", BASE64_URL_SAFE_NO_PAD.encode(header.to_string()), token.split_once('.')?.1))
+/// The library knows `Ed25519` (RFC 9864) only as `EdDSA`.
+fn library_algorithm(name: &Value) -> Value {
+    if name == "Ed25519" { "EdDSA".into() } else { name.clone() }
 }
 
 fn is_strong(key: &Value) -> bool {

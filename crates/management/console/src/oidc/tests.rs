@@ -65,6 +65,12 @@ fn token_must_be_for_this_client_attempt_and_time() {
 }
 
 #[test]
+fn claims_that_decide_nothing_may_have_any_type() {
+    let unusual = json!({ "address": [], "amr": "pwd", "iat": "today", "updated_at": {}, "email_verified": 1 });
+    assert_eq!(verify(1, &json!({}), &unusual), Ok(claims(&unusual)));
+}
+
+#[test]
 fn user_info_only_adds_claims_of_the_same_user() {
     let with =
         |sub: &str| id_token::with_user_info(claims(&json!({})), json!({ "sub": sub, "email": "x", "groups": "g" }));
