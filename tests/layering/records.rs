@@ -54,6 +54,8 @@ fn read(name: &str) -> String {
 fn code(places: &[&str]) -> String {
     let places = places.iter().map(|place| crates().join(place));
     let files = places.flat_map(|path| if path.is_file() { vec![path] } else { rust_files(&path) });
+    // A dry run writes no CDR.
+    let files = files.filter(|path| !path.iter().any(|part| part == "dry_run"));
     files.map(|path| fs::read_to_string(path).expect("a source file is UTF-8")).collect()
 }
 

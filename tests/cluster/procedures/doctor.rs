@@ -1,12 +1,13 @@
 //! `tandem doctor` and its page in the console.
 
+use serde_json::Value;
 use std::net::UdpSocket;
 use std::time::Duration;
 
 use tests::process::{holds_within, wait_until};
 use tests::timing::HANG_LIMIT;
 use tests::wall_clock::{HOUR_SECONDS, WallClock};
-use tests::{Cluster, Lab, Page, node};
+use tests::{Agent, Cluster, Lab, Page, node};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -37,4 +38,57 @@ fn wrong_clock_differing_node_and_taken_port_are_reported() {
     let _other_program = UdpSocket::bind(down.sip()).expect("the port is free");
     let (status, text) = down.cli(&["doctor", "-c", &down.file().to_string_lossy()]);
     assert!(status == Some(1) && text.contains(&format!("UDP {} is in use", down.sip())), "{text}");
+}
+
+/// A carrier that the nodes cannot send to, and a phone whose secrets and number must stay out of the bundle.
+const TABLES_WITH_UNREACHABLE_CARRIER: &str = r#"
+account = [{ name = "acme", currency = "EUR", email = ["anna@example.com"] }]
+user = [{ name = "anna", account = "acme", password = "a-secret-of-the-phone", voicemail_pin = "7391" }]
+number = [{ number = "+493055500177", account = "acme", to = "user:anna" }]
+trunk = [{ name = "alpha", egress = { gateways = [{ address = "127.0.0.9:5061", transport = "tls" }], username = "us", password = "a-secret-of-the-carrier" } }]
+"#;
+
+#[test]
+fn finding_register_trace_and_bundle_cover_all_nodes() {
+    let lab = Lab::shared();
+    let cluster = Cluster::three_sites(&lab);
+    cluster.wait_revision(cluster.apply("fra-1", TABLES_WITH_UNREACHABLE_CARRIER), WAIT_TIMEOUT);
+    let (fra, lon) = (cluster.member("fra-1"), cluster.member("lon-1"));
+
+    let trace = || fra.cli(&["registrations", "trace", "anna", "--seconds", "0"]).1;
+    assert!(trace().contains("no REGISTER was captured"));
+    assert_eq!(Agent::bind(&lab, 20, 5060).register(&lon.sip(), "anna", "a-secret-of-the-phone"), 200);
+    let traced = trace();
+    for part in [" lon-1 udp ", "REGISTER sip:", "SIP/2.0 401", "response=\"xxxxxxxx", "SIP/2.0 200"] {
+        assert!(traced.contains(part), "{part} is not in {traced}");
+    }
+
+    let labels = r#"check="listeners",subject_type="trunk",subject="alpha""#;
+    let reported = || cluster.members().iter().map(|node| node.metric("tandem_findings", labels)).sum::<f64>();
+    wait_until("one node reports the finding", HANG_LIMIT, || reported() == 1.0);
+    let finding_at = |node: &tests::cluster::Member| {
+        let listing: Value = serde_json::from_str(&node.cli(&["doctor", "--json"]).1).expect("JSON");
+        listing["findings"].as_array().into_iter().flatten().find(|it| it["check"] == "listeners").cloned()
+    };
+    wait_until("all nodes know its ID and start", WAIT_TIMEOUT, || {
+        finding_at(fra).is_some_and(|it| Some(it) == finding_at(lon))
+    });
+
+    let file = lab.path("bundle.zip");
+    let (status, text) = lon.cli(&["doctor", "--bundle", &file.to_string_lossy()]);
+    assert!(status == Some(0) && std::fs::read(&file).is_ok_and(|bytes| bytes.starts_with(b"PK")), "{text}");
+    let (_, bundle) = node::send("GET", &format!("{}/api/v1/doctor/bundle", lon.node().url()), "text/plain", "");
+    let files = &serde_json::from_str::<Value>(&bundle).expect("JSON")["files"];
+    for (name, part) in [
+        ("nodes/ams-1/log.txt", "takes calls"),
+        ("nodes/fra-1/metrics.txt", "tandem_table_revision"),
+        ("nodes.json", "version"),
+        ("findings.json", "trunk alpha"),
+        ("tables/number.json", "user:anna"),
+    ] {
+        assert!(files[name].as_str().is_some_and(|text| text.contains(part)), "{name}: {}", files[name]);
+    }
+    for secret in ["a-secret-of", "55500177", "anna@example.com", "\\\"7391", "ha1"] {
+        assert!(!bundle.contains(secret), "the bundle has {secret}");
+    }
 }

@@ -17,7 +17,8 @@ mod voters;
 pub use balance::{MAX_REBALANCE_MOVES, balance};
 pub use change::{ChangeRejectReason, ClusterChange, ClusterChangeOutcome, MAX_MOVES_PER_CHANGE, ShardMove};
 pub use member::{
-    Liveness, MAX_ADDRESS_BYTES, MAX_MEMBERS, MAX_NAME_BYTES, MAX_SIP_ADDRESSES, Member, NodeId, PROTOCOL_VERSION,
+    Liveness, MAX_ADDRESS_BYTES, MAX_MEMBERS, MAX_NAME_BYTES, MAX_SIP_ADDRESSES, Member, MemberListeners, NodeId,
+    PROTOCOL_VERSION,
 };
 pub use observers::{MAX_FAILURE_OBSERVERS, observers};
 pub use shard::{MAX_PAST_OWNERS, SHARD_COUNT, Shard, shard_of};

@@ -20,7 +20,7 @@ pub const MAX_SIP_ADDRESSES: usize = 16;
 /// the columns in `schema::VersionGate`, and splitting of large import chunks. 5: blocked prefixes and destination
 /// names in rate decks, exchange rates, and the other columns marked 5 there. 6: the account ledger, and the columns
 /// marked 6. 7: in-call activity of SIP users. Later versions: see `docs/internals/formats.md`.
-pub const PROTOCOL_VERSION: u32 = 24;
+pub const PROTOCOL_VERSION: u32 = 25;
 
 /// A node's status as agreed by the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
@@ -31,6 +31,17 @@ pub enum Liveness {
     Draining,
     /// The node's lease expired and its shards were reassigned. It can rejoin as a new incarnation.
     Fenced,
+}
+
+/// What a node reports about its SIP listeners. It is exchanged between the nodes, and is not replicated.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MemberListeners {
+    /// The node's name.
+    pub node: String,
+    /// The transport and bound address of each listener, such as `udp 192.0.2.1:5060`.
+    pub listeners: Vec<String>,
+    /// Whether the node sends SRTP keys over unencrypted signalling.
+    pub clear_keys: bool,
 }
 
 /// One node.

@@ -2,6 +2,8 @@
 /// `convert!(Type, Message)` implements [`WireConvert`] for a struct with the same field names as the message.
 #[macro_export]
 macro_rules! convert {
+($type:ty, TraceRegistrationRequest) => { $crate::convert_fields!($type, TraceRegistrationRequest, name); };
+($type:ty, TraceRegistrationReply) => { $crate::convert_fields!($type, TraceRegistrationReply, steps); };
 ($type:ty, ListCallsRequest) => { $crate::convert_fields!($type, ListCallsRequest, trunk account after limit call_id); };
 ($type:ty, ListCallsReply) => { $crate::convert_fields!($type, ListCallsReply, rows next); };
 ($type:ty, GetCallRequest) => { $crate::convert_fields!($type, GetCallRequest, id messages); };
@@ -11,7 +13,7 @@ macro_rules! convert {
 ($type:ty, GetUnbilledRequest) => { $crate::convert_fields!($type, GetUnbilledRequest, accounts); };
 ($type:ty, GetUnbilledReply) => { $crate::convert_fields!($type, GetUnbilledReply, accounts); };
 ($type:ty, Call) => { $crate::convert_fields!($type, Call, id state ingress_trunk egress_trunk ingress_account egress_account ingress_user egress_user caller called caller_out called_out destination payers emergency recording started answered seconds setup_seconds codec attempts node site ended sip_code q850 ended_by reason ladder left_out media moves missing transferred_to audio_fault audio_diagnosis departed_accounts remaining_account); };
-($type:ty, TraceStep) => { $crate::convert_fields!($type, TraceStep, at unix_us node leg way what kind party method transport local remote repeats last_unix_us sdp length message message_base64); };
+($type:ty, TraceStep) => { $crate::convert_fields!($type, TraceStep, at unix_us node leg way what kind party method transport local remote repeats last_unix_us sdp length message message_base64 repeat_unix_us); };
 ($type:ty, MediaSide) => { $crate::convert_fields!($type, MediaSide, node side packets lost jitter_ms mos payload_type silent_ms downstream_loss_percent round_trip_ms dscp); };
 ($type:ty, CallMove) => { $crate::convert_fields!($type, CallMove, at from to why); };
 ($type:ty, MissingNode) => { $crate::convert_fields!($type, MissingNode, node site why); };
@@ -155,9 +157,11 @@ macro_rules! convert {
 ($type:ty, GetNodeReply) => { $crate::convert_fields!($type, GetNodeReply, node); };
 ($type:ty, ListActorsRequest) => { $crate::convert_fields!($type, ListActorsRequest, ); };
 ($type:ty, ListActorsReply) => { $crate::convert_fields!($type, ListActorsReply, actors); };
-($type:ty, DiagnoseRequest) => { $crate::convert_fields!($type, DiagnoseRequest, ); };
-($type:ty, DiagnoseReply) => { $crate::convert_fields!($type, DiagnoseReply, findings facts); };
-($type:ty, DoctorFinding) => { $crate::convert_fields!($type, DoctorFinding, node check severity what fix); };
+($type:ty, DiagnoseRequest) => { $crate::convert_fields!($type, DiagnoseRequest, is_report open); };
+($type:ty, DiagnoseReply) => { $crate::convert_fields!($type, DiagnoseReply, findings facts open); };
+($type:ty, GetDiagnosticsRequest) => { $crate::convert_fields!($type, GetDiagnosticsRequest, is_metrics); };
+($type:ty, GetDiagnosticsReply) => { $crate::convert_fields!($type, GetDiagnosticsReply, text); };
+($type:ty, DoctorFinding) => { $crate::convert_fields!($type, DoctorFinding, node check severity what fix id subject_type subject evidence since alert); };
 ($type:ty, ListRejectionsRequest) => { $crate::convert_fields!($type, ListRejectionsRequest, ); };
 ($type:ty, ListRejectionsReply) => { $crate::convert_fields!($type, ListRejectionsReply, rows next); };
 ($type:ty, NodeStatus) => { $crate::convert_fields!($type, NodeStatus, name site state uplink_lost calls dependent_calls registrations relay_sessions revision digest lease_remaining_ms rtt_ms started version unmovable_calls); };
@@ -213,7 +217,7 @@ macro_rules! convert {
 ($type:ty, AorBindings) => { $crate::convert_fields!($type, AorBindings, expires grant packed); };
 ($type:ty, AorVersion) => { $crate::convert_fields!($type, AorVersion, epoch incarnation number); };
 ($type:ty, GetSettingsRequest) => { $crate::convert_fields!($type, GetSettingsRequest, ); };
-($type:ty, GetSettingsReply) => { $crate::convert_fields!($type, GetSettingsReply, revision has_history cdr_keep_days cdr_mask_days recording_keep_days sinks bucket is_backup_overdue backup_plan can_continue_backups); };
+($type:ty, GetSettingsReply) => { $crate::convert_fields!($type, GetSettingsReply, revision has_history cdr_keep_days cdr_mask_days recording_keep_days sinks bucket is_backup_overdue backup_plan can_continue_backups listeners clear_keys); };
 ($type:ty, BackupPlan) => { $crate::convert_fields!($type, BackupPlan, owner owner_name every_hours keep deadline_ms directory bucket); };
 ($type:ty, BackupBucket) => { $crate::convert_fields!($type, BackupBucket, url region credentials_file ca); };
 ($type:ty, EventRecords) => { $crate::convert_fields!($type, EventRecords, records); };
@@ -225,7 +229,7 @@ macro_rules! convert {
 ($type:ty, Trunk) => { $crate::convert_fields!($type, Trunk, name account disabled disabled_until channels_used channels_limit cps_limit nodes gateways registered); };
 ($type:ty, TrunkUsage) => { $crate::convert_fields!($type, TrunkUsage, node channels_used channels_leased registered why ingress egress rejected); };
 ($type:ty, TrunkTraffic) => { $crate::convert_fields!($type, TrunkTraffic, active attempts answered failed rang pdd_ms_sum heard mos_milli_sum); };
-($type:ty, Gateway) => { $crate::convert_fields!($type, Gateway, address state sites); };
+($type:ty, Gateway) => { $crate::convert_fields!($type, Gateway, address state sites unconfirmed); };
 ($type:ty, GatewaySite) => { $crate::convert_fields!($type, GatewaySite, site state why); };
 ($type:ty, TrunkMessage) => { $crate::convert_fields!($type, TrunkMessage, trunk request reply service_route quality routes version); };
 ($type:ty, QuotaRequest) => { $crate::convert_fields!($type, QuotaRequest, term node incarnation sequence round held used started last_start need stock); };

@@ -4,6 +4,7 @@ ListCalls(ListCallsRequest) -> ListCallsReply, "/tandem.v1.Calls/ListCalls", tru
 GetCall(GetCallRequest) -> GetCallReply, "/tandem.v1.Calls/GetCall", true;
 HangUp(HangUpRequest) -> HangUpReply, "/tandem.v1.Calls/HangUp", false;
 GetUnbilled(GetUnbilledRequest) -> GetUnbilledReply, "/tandem.v1.Calls/GetUnbilled", true;
+TraceRegistration(TraceRegistrationRequest) -> TraceRegistrationReply, "/tandem.v1.Calls/TraceRegistration", false;
 GetPosted(GetPostedRequest) -> GetPostedReply, "/tandem.v1.Cdrs/GetPosted", true;
 ListCdrs(ListCdrsRequest) -> ListCdrsReply, "/tandem.v1.Cdrs/ListCdrs", true;
 HandOverCdrs(HandOverCdrsRequest) -> HandOverCdrsReply, "/tandem.v1.Cdrs/HandOverCdrs", false;
@@ -20,6 +21,7 @@ AccessHistory(AccessHistoryRequest) -> AccessHistoryReply, "/tandem.v1.History/A
 GetNode(GetNodeRequest) -> GetNodeReply, "/tandem.v1.Queries/GetNode", true;
 ListActors(ListActorsRequest) -> ListActorsReply, "/tandem.v1.Queries/ListActors", true;
 Diagnose(DiagnoseRequest) -> DiagnoseReply, "/tandem.v1.Queries/Diagnose", true;
+GetDiagnostics(GetDiagnosticsRequest) -> GetDiagnosticsReply, "/tandem.v1.Queries/GetDiagnostics", false;
 ListRejections(ListRejectionsRequest) -> ListRejectionsReply, "/tandem.v1.Queries/ListRejections", true;
 ListRecording(ListRecordingRequest) -> ListRecordingReply, "/tandem.v1.Recordings/ListRecording", true;
 ReadRecording(ReadRecordingRequest) -> ReadRecordingReply, "/tandem.v1.Recordings/ReadRecording", true;

@@ -89,6 +89,7 @@ impl GrpcMethod {
             self,
             Self::AccessHistory
                 | Self::DigestRecordings
+                | Self::GetDiagnostics
                 | Self::ListCdrs
                 | Self::ListRecording
                 | Self::PollEvents

@@ -80,3 +80,17 @@ pub struct IncidentChange {
     #[schemars(extend("enum" = ["alert", "block", "block_international", "hangup"]))]
     pub action: String,
 }
+
+impl Incident {
+    /// Whether an action, such as `block`, was taken and not undone.
+    #[must_use]
+    pub fn has_active_action(&self, action: &str) -> bool {
+        self.actions.iter().any(|taken| taken.action == action && taken.undone.is_none())
+    }
+
+    /// Whether its calls are both blocked and ended.
+    #[must_use]
+    pub fn is_stopped(&self) -> bool {
+        self.has_active_action("block") && self.has_active_action("hangup")
+    }
+}

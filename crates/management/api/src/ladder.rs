@@ -60,6 +60,9 @@ pub struct TraceStep {
     /// The time of the last retransmission, in microseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_unix_us: Option<u64>,
+    /// The times of the first 32 retransmissions, in microseconds since 1970.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub repeat_unix_us: Vec<u64>,
     /// The message contains SDP.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sdp: bool,

@@ -66,7 +66,7 @@ pub use decks::{
     CompareQuery, ComparedDeck, DeckComparison, DeriveDeck, DerivedDeck, ExportQuery, ExportedDeck, ExportedRate,
     NoticeQuery, RateChange, RateNotice, RateQualifiers, RateTerms, SheetFormat,
 };
-pub use doctor::{Finding, Findings, Severity};
+pub use doctor::{DiagnosticBundle, Finding, Findings, Severity};
 pub use enrolment::{CreatedJoinToken, Enrolment, EnrolmentRequest, NewJoinToken};
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use fraud::{Incident, IncidentAction, IncidentChange, IncidentFilter, Incidents};
@@ -79,7 +79,7 @@ pub use ladder::{CallQuery, MediaSide, Move, TraceStep};
 pub use ledger::{BundleUsage, LedgerEntries, LedgerEntry};
 pub use live::{
     Call, CallFilter, Calls, Cdr, CdrFilter, Cdrs, Gateway, GatewaySite, Listing, Missing, Node, Nodes, Number,
-    Numbers, Registration, Registrations, Share, Traffic, Trunk, Trunks,
+    Numbers, Registration, RegistrationTrace, Registrations, Share, Traffic, Trunk, Trunks,
 };
 pub use resolution::{
     ReplacedBalance, ReplacedCallCharges, ReplacedHistory, ReplacedInvoice, ReplacedPayment, ReplacedRevision,

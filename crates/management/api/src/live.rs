@@ -357,6 +357,18 @@ pub struct Gateway {
     /// The gateway's state as seen from each responding site.
     #[serde(default)]
     pub sites: Vec<GatewaySite>,
+    /// It is `up` only because it is not pinged, and has not responded to any node since that node started. The
+    /// commands and the console show it as unknown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unconfirmed: bool,
+}
+
+impl Gateway {
+    /// A `state` of this gateway, overall or from one site, as it is shown to people.
+    #[must_use]
+    pub fn show_state<'s>(&self, state: &'s str) -> &'s str {
+        if self.unconfirmed && state == "up" { "unknown" } else { state }
+    }
 }
 
 /// A gateway as it is seen from one site.
@@ -604,3 +616,13 @@ pub struct Cdrs {
 
 /// One CDR, as a map from CSV column name to value.
 pub type Cdr = BTreeMap<String, String>;
+
+/// The REGISTER transactions that have been captured for a SIP user, trunk or address.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RegistrationTrace {
+    /// The messages of all nodes, the oldest first, with secrets redacted.
+    pub steps: Vec<TraceStep>,
+    /// The nodes that did not respond, and so do not capture.
+    #[serde(default)]
+    pub missing: Vec<Missing>,
+}

@@ -15,7 +15,7 @@ const PCAP_IP_HOP_LIMIT: u8 = 64;
 /// The TCP data offset (five words) and the flags PSH and ACK.
 const PCAP_TCP_OFFSET_AND_FLAGS: [u8; 2] = [0x50, 0x18];
 
-/// Returns the pcap file and its packet count.
+/// Returns the pcap file and its packet count. Each retransmission is a packet of its own.
 #[must_use]
 pub fn write(steps: &[TraceStep]) -> (Vec<u8>, usize) {
     let mut out = Vec::new();
@@ -23,7 +23,8 @@ pub fn write(steps: &[TraceStep]) -> (Vec<u8>, usize) {
         out.extend_from_slice(&u32::to_le_bytes(word));
     }
     let (mut streams, mut count) = (HashMap::new(), 0);
-    for (packet, cut, unix_us) in steps.iter().filter_map(|step| packet(step, &mut streams)) {
+    for (unix_us, step) in transmissions(steps) {
+        let Some((packet, cut)) = packet(step, &mut streams) else { continue };
         let kept = packet.len();
         for word in [unix_us / 1_000_000, unix_us % 1_000_000, kept as u64, (kept + cut) as u64] {
             out.extend_from_slice(&u32::try_from(word).unwrap_or(u32::MAX).to_le_bytes());
@@ -34,11 +35,26 @@ pub fn write(steps: &[TraceStep]) -> (Vec<u8>, usize) {
     (out, count)
 }
 
+/// Each time that a step's message was sent or received, in order. A trace of an older release has only the time of the
+/// last retransmission.
+fn transmissions(steps: &[TraceStep]) -> Vec<(u64, &TraceStep)> {
+    let mut all = Vec::new();
+    for step in steps {
+        all.push((step.unix_us, step));
+        all.extend(step.repeat_unix_us.iter().map(|time| (*time, step)));
+        if step.repeats as usize > step.repeat_unix_us.len() {
+            all.extend(step.last_unix_us.map(|time| (time, step)));
+        }
+    }
+    all.sort_by_key(|(time, _)| *time);
+    all
+}
+
 /// The next sequence number of each direction of each connection.
 type Streams = HashMap<(SocketAddr, SocketAddr), u32>;
 
-/// Returns a packet, its number of truncated bytes, and its timestamp.
-fn packet(step: &TraceStep, streams: &mut Streams) -> Option<(Vec<u8>, usize, u64)> {
+/// Returns a packet and its number of truncated bytes.
+fn packet(step: &TraceStep, streams: &mut Streams) -> Option<(Vec<u8>, usize)> {
     let address = |text: &Option<String>| {
         let address: SocketAddr = text.as_ref()?.parse().ok()?;
         Some(SocketAddr::new(address.ip().to_canonical(), address.port()))
@@ -59,7 +75,7 @@ fn packet(step: &TraceStep, streams: &mut Streams) -> Option<(Vec<u8>, usize, u6
     };
     let mut packet = ip(from.ip(), to.ip(), protocol, segment.len() + whole - payload.len());
     packet.extend_from_slice(&segment);
-    Some((packet, whole - payload.len(), step.unix_us))
+    Some((packet, whole - payload.len()))
 }
 
 fn udp(from: SocketAddr, to: SocketAddr, payload: &[u8], whole: usize) -> Vec<u8> {
@@ -203,6 +219,17 @@ mod tests {
         let number = |packet: &[u8], at: usize| u32::from_be_bytes(packet[at..at + 4].try_into().expect("four bytes"));
         let numbers: Vec<_> = packets(&file).iter().map(|(one, _)| (number(one, 24), number(one, 28))).collect();
         assert_eq!((numbers, count), (vec![(1, 1), (1, 6), (6, 4)], 3));
+    }
+
+    #[test]
+    fn retransmissions_are_packets_in_the_order_of_the_wire() {
+        let invite = step("out", "udp", IPV4_ADDRESSES, "I");
+        let after = |ms: u64| invite.unix_us + ms * 1_000;
+        let trying = TraceStep { unix_us: after(600), ..step("in", "udp", IPV4_ADDRESSES, "T") };
+        let repeated = TraceStep { repeats: 2, repeat_unix_us: vec![after(500), after(1_500)], ..invite.clone() };
+        let (file, _) = write(&[repeated, trying]);
+        let payloads: Vec<u8> = packets(&file).iter().map(|(packet, _)| packet[28]).collect();
+        assert_eq!(payloads, b"IITI");
     }
 
     #[test]

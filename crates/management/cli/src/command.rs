@@ -114,7 +114,7 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
-    /// List or delete the registrations of phones and PBXs.
+    /// List, trace or delete the registrations of phones and PBXs.
     Registrations {
         #[command(subcommand)]
         action: Option<RegistrationsCommand>,
@@ -226,6 +226,8 @@ pub(crate) enum RegistrationsCommand {
         /// The SIP user or trunk.
         name: String,
     },
+    /// Print the REGISTER messages of a SIP user, trunk or IP address as they happen, on all nodes.
+    Trace(client::register_trace::RegisterTraceArguments),
 }
 
 #[derive(Subcommand)]
@@ -326,6 +328,9 @@ impl Command {
             Self::Registrations { action, page, reach } => match action {
                 None => client::lists::registrations(&reach.client()?, &page),
                 Some(RegistrationsCommand::Delete { name }) => client::lists::unregister(&reach.client()?, &name),
+                Some(RegistrationsCommand::Trace(arguments)) => {
+                    client::register_trace::run(&reach.client()?, &arguments)
+                }
             },
             Self::Logins { arguments, reach } => client::logins::run(&reach.client()?, &arguments),
             Self::Prometheus { directory, reach } => client::prometheus::run(&reach.client()?, &directory),

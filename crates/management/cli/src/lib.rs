@@ -7,5 +7,6 @@ pub mod output;
 pub mod toml_input;
 mod top;
 
+pub use client::bundle::write_bundle;
 pub use client::{Client, ClientArgs, ClientConfig, error_as_json, is_fault_of_node, is_unreachable, refusal, rows};
 pub use command::Command;

@@ -5,6 +5,7 @@ mod aors;
 mod backup;
 pub(crate) mod balances;
 mod bans;
+mod bundle;
 mod call_control;
 mod cluster;
 mod copies;
@@ -25,6 +26,7 @@ mod recording_disk;
 mod recordings;
 mod records;
 mod recovery;
+mod register_traces;
 mod registrations;
 mod rejections;
 mod replay;
@@ -74,6 +76,11 @@ pub struct Control {
     /// Notified once per second with the update of the gauges, which spares an idle node a timer.
     second: tokio::sync::Notify,
     essential_calls: crate::changes::essential_calls::EssentialCallDefects,
+    cdr_readings: Arc<parking_lot::Mutex<doctor::CdrReadings>>,
+    /// The findings of `cdr_readings`, for the times when those are being read.
+    last_cdr_findings: parking_lot::Mutex<Vec<api::Finding>>,
+    /// The series of `tandem_findings`; empty unless this node reports for the cluster.
+    finding_samples: parking_lot::Mutex<Vec<MetricSample>>,
 }
 
 impl Control {
@@ -104,6 +111,9 @@ impl Control {
             admission: None,
             external_store: OnceLock::new(),
             essential_calls: Default::default(),
+            cdr_readings: Arc::default(),
+            last_cdr_findings: parking_lot::Mutex::default(),
+            finding_samples: parking_lot::Mutex::default(),
             backup_jobs: parking_lot::Mutex::default(),
             uptime: parking_lot::Mutex::default(),
             second: tokio::sync::Notify::new(),
@@ -234,7 +244,15 @@ impl ControlPlane for Control {
     }
 
     fn doctor(&self) -> ReplyFuture<'_, api::Findings> {
-        Box::pin(async move { Ok(self.findings().await) })
+        Box::pin(async move { Ok(self.findings(doctor::FindingsPurpose::Request).await) })
+    }
+
+    fn diagnostic_bundle(&self) -> ReplyFuture<'_, api::DiagnosticBundle> {
+        Box::pin(self.collect_bundle())
+    }
+
+    fn trace_registration(&self, name: String) -> ReplyFuture<'_, api::RegistrationTrace> {
+        Box::pin(async move { Ok(self.read_register_captures(name).await) })
     }
 
     fn rejections(&self) -> ReplyFuture<'_, api::Rejections> {
@@ -286,6 +304,7 @@ impl ControlPlane for Control {
     fn samples(&self) -> Vec<MetricSample> {
         let mut all = samples::of(&self.parts);
         all.extend(self.local.machine.samples());
+        all.extend(self.finding_samples.lock().iter().cloned());
         all.extend(self.storage_samples());
         all.extend(self.copy_samples());
         let is_overdue = self.local.policy.is_backup_overdue();

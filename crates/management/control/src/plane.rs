@@ -149,10 +149,17 @@ pub trait ControlPlane: Send + Sync + 'static {
         Box::pin(async { Ok(api::Actors::default()) })
     }
 
-    /// What is wrong with the nodes, their hosts and their settings.
+    /// What is wrong with the cluster, its trunks, its customers and its calls.
     fn doctor(&self) -> ReplyFuture<'_, api::Findings> {
         Box::pin(async { Ok(api::Findings::default()) })
     }
+
+    /// Versions, findings, tables, and every node's metrics and log, for a bug report.
+    fn diagnostic_bundle(&self) -> ReplyFuture<'_, api::DiagnosticBundle>;
+
+    /// Starts or prolongs the capture of the REGISTER transactions of a SIP user, trunk or IP address on all nodes,
+    /// and returns its messages so far.
+    fn trace_registration(&self, name: String) -> ReplyFuture<'_, api::RegistrationTrace>;
 
     /// The sources that failed authentication on any node, the most recent first.
     fn rejections(&self) -> ReplyFuture<'_, api::Rejections> {

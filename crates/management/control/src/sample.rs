@@ -142,6 +142,12 @@ pub const SAMPLED_METRICS: &[(&str, &str, &str, &str)] = &[
         "Remaining credit under `vendor_credit_limit`; absent if that is not set",
     ),
     (
+        "tandem_findings",
+        "gauge",
+        "level check subject_type subject alert",
+        "The findings of `tandem doctor`, from one node. Beyond 200 series, they are counted without a subject",
+    ),
+    (
         "tandem_routes_demoted",
         "gauge",
         "trunk, reason",

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const DEFAULT_CONFIG_PATH: &str = "/etc/tandem/node.toml";
 /// A node that is waiting for its cluster holds requests indefinitely.
-const DOCTOR_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const DOCTOR_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const DOCTOR_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `tandem doctor`
@@ -24,6 +24,10 @@ pub(crate) struct DoctorArguments {
     /// The file to check against this host if the node does not answer.
     #[arg(short, long, default_value = DEFAULT_CONFIG_PATH, value_name = "FILE")]
     config: PathBuf,
+    /// Write a ZIP file for a bug report: versions, findings, tables, and every node's metrics and log, without secrets
+    /// or subscribers' numbers. Requires the scope `cluster`.
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<PathBuf>,
     #[command(flatten)]
     reach: cli::ClientArgs,
 }
@@ -32,8 +36,11 @@ pub(crate) struct DoctorArguments {
 ///
 /// # Errors
 /// The node rejects the request.
-pub(crate) fn run(DoctorArguments { config, reach }: &DoctorArguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(DoctorArguments { config, bundle, reach }: &DoctorArguments) -> anyhow::Result<ExitCode> {
     let client = reach.client()?;
+    if let Some(file) = bundle {
+        return cli::write_bundle(&client, file);
+    }
     let found = match client.get_within("doctor", Some(DOCTOR_REQUEST_TIMEOUT)) {
         Ok(answer) => serde_json::from_value(answer)?,
         Err(error) if cli::is_unreachable(&error) => {
@@ -56,10 +63,7 @@ pub(crate) fn run(DoctorArguments { config, reach }: &DoctorArguments) -> anyhow
     if client.json {
         print_line(&serde_json::to_string(&found)?);
     } else {
-        for Finding { node, check, severity, what, fix } in &found.findings {
-            let place = node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
-            print_line(&format!("{} [{check}]{place}: {what}\n  fix: {fix}", severity.as_str()));
-        }
+        found.findings.iter().for_each(print_finding);
         print_line(&if problems == 0 {
             "no problems found".to_owned()
         } else {
@@ -67,6 +71,20 @@ pub(crate) fn run(DoctorArguments { config, reach }: &DoctorArguments) -> anyhow
         });
     }
     Ok(if problems == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn print_finding(finding: &Finding) {
+    let place = finding.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
+    let mut text = format!("{} [{}]{place}: {}", finding.severity.as_str(), finding.check, finding.what);
+    if let Some(evidence) = &finding.evidence {
+        text += &format!("\n  evidence: {evidence}");
+    }
+    if let Some(since) = &finding.since {
+        text += &format!("\n  since: {since}");
+    }
+    text += &format!("\n  fix: {}", finding.fix);
+    // A destination's name comes from a vendor's file.
+    print_line(&text.replace(|character: char| character.is_control() && character != '\n', " "));
 }
 
 fn of_this_host(path: &Path) -> anyhow::Result<Vec<Finding>> {

@@ -47,7 +47,7 @@ pub(crate) fn run(path: &Path, config: &Config, key: Option<&str>) -> Diagnosis 
         let what = "the portal uses plain HTTP, which exposes customers' tokens and passwords";
         findings.push(Warning.finding("security", what, "add [http.portal.tls] to node.toml"));
     }
-    Diagnosis { findings, facts: facts(config, key) }
+    Diagnosis { findings, facts: facts(config, key), ..Diagnosis::default() }
 }
 
 /// Finds the directories that a sandbox makes read-only for this process, although the operator can write to them.

@@ -11,7 +11,7 @@ use tracing_subscriber::filter::{EnvFilter, LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer, Registry, fmt};
-pub(crate) use writer::{LogFlushGuard, flush, watch};
+pub(crate) use writer::{LogFlushGuard, flush, recent_lines, watch};
 
 /// Log format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]

@@ -297,7 +297,8 @@ async fn serve(
     if let Some((mesh, cluster)) = options.mesh.as_mut().zip(cluster.as_ref()) {
         mesh.runtime = cluster.handle();
     }
-    let machine = Arc::new(machine(file, config, &options, fast_path, unshared));
+    let machine = machine(file, config, &options, fast_path, unshared);
+    let machine = Arc::new(machine.with_diagnostic_sources(ProcessDiagnostics(recorder.clone())));
     let lists = crate::stir_lists::StirTrustLists::open(config, Arc::clone(&options.stir.service))?;
     // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
     let renewal = Reloader::new(file, config, listener.access(), &options, Arc::clone(&lists), Arc::clone(&machine))?;
@@ -330,6 +331,19 @@ async fn serve(
     services.stop(node.stop(SHUTDOWN_TIMEOUT)).await;
     process.stop().await;
     Ok(0)
+}
+
+/// This process's part of `tandem doctor --bundle`.
+struct ProcessDiagnostics(MetricsRecorder);
+
+impl control::DiagnosticSources for ProcessDiagnostics {
+    fn recent_log(&self) -> String {
+        logging::recent_lines()
+    }
+
+    fn render_metrics(&self, samples: Vec<control::MetricSample>) -> String {
+        self.0.render(samples)
+    }
 }
 
 fn machine(

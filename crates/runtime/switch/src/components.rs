@@ -59,6 +59,12 @@ pub struct Components {
 }
 
 impl Components {
+    /// The captures of REGISTER transactions.
+    #[must_use]
+    pub fn register_tracer(&self) -> &trace::register::RegisterTracer {
+        &self.calls.effects.outlet.register_tracer
+    }
+
     /// Sends a NOTIFY outside any dialog to all of a user's phones, and returns how many have accepted it. `body` has
     /// its content type first.
     pub async fn notify_phones(&self, user: &User, event: &str, body: Option<(&str, &[u8])>) -> usize {

@@ -494,6 +494,7 @@ impl IncomingMessageHandler for SipDispatcher {
             }
             return;
         };
+        self.calls.effects.outlet.trace_register(trace::MessageDirection::In, &flow, bytes);
         let arrival = SipArrival { flow, handling, waited };
         match (peek.method, peek.code) {
             (Some(method), _) => {

@@ -413,6 +413,7 @@ fn assemble(
         cluster: Arc::clone(&cluster),
         locals,
         messages: Arc::default(),
+        register_tracer: Arc::default(),
     });
     let clients = Arc::new(ClientTransactions::new(Arc::clone(&outlet), Arc::clone(&contexts)));
     let (kept, stall) = (Arc::new(ReplicaStore::default()), Arc::new(ProcessStallDetector::default()));

@@ -8,6 +8,8 @@ use ::call::LocalListeners;
 use bytes::Bytes;
 use sip::{Flow, Message, Method, OutgoingMessageSummary};
 use std::sync::Arc;
+use trace::MessageDirection;
+use trace::register::RegisterTracer;
 
 /// The sender for all outgoing SIP messages.
 pub(crate) struct SipSender {
@@ -19,6 +21,7 @@ pub(crate) struct SipSender {
     pub(crate) guard: Arc<DestinationAddressGuard>,
     /// The configuration tables. Addresses configured on their trunks are exempt from the destination rules.
     pub(crate) tables: raft_store::Handle,
+    pub(crate) register_tracer: Arc<RegisterTracer>,
 }
 
 impl SipSender {
@@ -73,13 +76,22 @@ impl SipSender {
         if !self.guard.permits_sip(to, bytes.starts_with(b"SIP/2.0 "), || self.tables.view()) {
             return SendOutcome::Unreachable;
         }
+        self.trace_register(MessageDirection::Out, to, &bytes);
         self.transports.send(bytes, to, sender)
+    }
+
+    /// Passes a message that this node's socket sends or receives to the captures of REGISTER transactions.
+    pub(crate) fn trace_register(&self, direction: MessageDirection, flow: &Flow, bytes: &[u8]) {
+        if self.register_tracer.is_capturing() {
+            self.register_tracer.record_message(supervise::now(), direction, flow, bytes);
+        }
     }
 
     /// Sends the response to a request that this node is reading from a backlog; see [`Transports::send_batched`].
     pub(crate) fn send_batched(&self, response: Bytes, (method, status): (Method, u16), to: &Flow) {
         self.messages.count(TrafficDirection::Out, method, Some(status));
         if self.guard.permits_sip(to, true, || self.tables.view()) {
+            self.trace_register(MessageDirection::Out, to, &response);
             self.transports.send_batched(response, to);
         }
     }

@@ -144,8 +144,10 @@ pub struct TrunkStatus {
     pub channels: Option<u32>,
     /// The CPS limit.
     pub cps: Option<u32>,
-    /// Address and state of each gateway.
+    /// Address and state of each gateway. An address with several transports has the best of their states.
     pub gateways: Vec<(Arc<str>, gateway::GatewayState)>,
+    /// The gateways that have responded to this node.
+    pub responded: Vec<Arc<str>>,
     /// Gateways whose last attempt failed, with the cause.
     pub troubles: Vec<(Arc<str>, TrunkFault)>,
     /// Whether we are registered with the carrier; `None` if registration is not configured.
@@ -441,10 +443,8 @@ impl Trunks {
             alone: gate.as_ref().and_then(|gate| gate.share.lock().alone()),
             channels: limits.channels,
             cps: limits.cps,
-            gateways: gate.as_ref().map_or_else(Vec::new, |gate| {
-                let gateways = gate.gateways.lock();
-                gateways.gateways().iter().map(|g| (Arc::clone(&g.row().address), g.state())).collect()
-            }),
+            gateways: gate.as_ref().map_or_else(Vec::new, |gate| gate.list_gateway_states()),
+            responded: gate.as_ref().map_or_else(Vec::new, |gate| gate.list_responded_gateways()),
             troubles: gate.as_ref().map_or_else(Vec::new, |gate| gate.troubled()),
             unregistered: gate.as_ref().and_then(|gate| gate.troubles.lock().registration),
             traffic: gate.as_ref().map(|gate| gate.figures.traffic()).unwrap_or_default(),
@@ -454,6 +454,27 @@ impl Trunks {
 }
 
 impl TrunkRuntime {
+    fn list_gateway_states(&self) -> Vec<(Arc<str>, gateway::GatewayState)> {
+        let mut states = Vec::<(Arc<str>, gateway::GatewayState)>::new();
+        for gateway in self.gateways.lock().gateways() {
+            match states.iter_mut().find(|(address, _)| *address == gateway.row().address) {
+                Some((_, state))
+                    if *state == gateway::GatewayState::Down || gateway.state() == gateway::GatewayState::Up =>
+                {
+                    *state = gateway.state();
+                }
+                Some(_) => {}
+                None => states.push((Arc::clone(&gateway.row().address), gateway.state())),
+            }
+        }
+        states
+    }
+
+    fn list_responded_gateways(&self) -> Vec<Arc<str>> {
+        let gateways = self.gateways.lock();
+        gateways.gateways().iter().filter(|it| it.has_responded()).map(|it| Arc::clone(&it.row().address)).collect()
+    }
+
     /// Gateways whose last attempt failed, with the cause. A gateway that is down with no recorded cause is reported as
     /// silent.
     fn troubled(&self) -> Vec<(Arc<str>, TrunkFault)> {

@@ -58,6 +58,17 @@ impl PreviewCallerInvite<'_> {
     /// The INVITE that `attempt` sends to its first gateway; `None` if the sample's headers make no valid request.
     #[must_use]
     pub fn preview(&self, cx: &NodeContext<'_>, now: Now, attempt: &Attempt) -> Option<OutgoingInvitePreview> {
+        self.preview_to(cx, now, attempt, hop(attempt))
+    }
+
+    /// Like [`Self::preview`], for a given hop.
+    pub(crate) fn preview_to(
+        &self,
+        cx: &NodeContext<'_>,
+        now: Now,
+        attempt: &Attempt,
+        hop: NextHop,
+    ) -> Option<OutgoingInvitePreview> {
         let env = NodeContextWithTime::new(cx, now);
         let source = match self.origin {
             CallOrigin::Trunk(trunk) => TrunkOrUser::Trunk(Arc::new(trunk.clone())),
@@ -76,7 +87,7 @@ impl PreviewCallerInvite<'_> {
         core.caller.as_mut()?.emergency = self.is_emergency;
         let mut attempt = CallAttempt::new(1, attempt.clone(), now, now.mono);
         attempt.flags.is_emergency = self.is_emergency;
-        attempt.hops = GrantedHops::unchecked(vec![hop(&attempt)]);
+        attempt.hops = GrantedHops::unchecked(vec![hop]);
         write_invite::prepare(&mut core, &env, &mut attempt);
         if let Some(streams) = offer::prepare(&mut core, &env, &mut attempt) {
             core.resources.anchored(true);
@@ -150,8 +161,8 @@ fn shown(line: &[u8]) -> String {
 }
 
 /// The first gateway, or a stand-in for a registered contact. Names are not resolved.
-fn hop(attempt: &CallAttempt) -> NextHop {
-    let egress = attempt.plan.target.trunk().and_then(|trunk| trunk.egress.as_ref());
+fn hop(attempt: &Attempt) -> NextHop {
+    let egress = attempt.target.trunk().and_then(|trunk| trunk.egress.as_ref());
     let gateway = egress.and_then(|egress| egress.gateways.iter().min_by_key(|gateway| gateway.priority));
     let transport = match gateway.map(|gateway| gateway.transport).unwrap_or_default() {
         schema::Transport::Udp => Transport::Udp,

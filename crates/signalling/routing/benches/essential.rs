@@ -2,7 +2,7 @@
 #![allow(clippy::print_stdout, reason = "a benchmark reports on its standard output")]
 
 use primitives::clock::Wall;
-use routing::plan::essential::{EssentialCallChangedRows, defective_calls, new_defects};
+use routing::plan::essential::{EssentialCallChangedRows, RoutingOnly, defective_calls, new_defects};
 use routing::{IndexRebuildScope, View};
 use schema::{ApplyScope, Destination, Document, Number, NumberStatus, Row, Tables};
 use std::time::{Duration, Instant};
@@ -47,11 +47,11 @@ fn main() {
         let (began, mut changed) = (Instant::now(), EssentialCallChangedRows::default());
         change.put.iter().for_each(|row| changed.add(&row.key(), false));
         let after = View::rebuild(&before, &after, &IndexRebuildScope::by(&change), 2);
-        let (broken, took) = (new_defects([&before, &after], &changed, NOW).len(), began.elapsed());
+        let (broken, took) = (new_defects([&before, &after], &changed, &RoutingOnly, NOW).len(), began.elapsed());
         println!("{of_account}{of_trunk}: {broken} calls break, found in {took:.1?} (target {TARGET_DURATION:?})");
         assert!(broken > 0 && took <= TARGET_DURATION);
     }
     let began = Instant::now();
-    assert_eq!(defective_calls(&before, NOW), []);
+    assert_eq!(defective_calls(&before, &RoutingOnly, NOW), []);
     println!("all essential calls: {:.1?}", began.elapsed());
 }

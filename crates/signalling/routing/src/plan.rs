@@ -208,6 +208,15 @@ pub enum AttemptTarget {
 }
 
 impl AttemptTarget {
+    /// The name of the trunk or SIP user.
+    #[must_use]
+    pub fn name(&self) -> &Name {
+        match self {
+            Self::Trunk(trunk) | Self::Registered(trunk) => &trunk.name,
+            Self::User(user) => &user.name,
+        }
+    }
+
     /// Whether both are the same destination.
     #[must_use]
     pub fn same(&self, other: &Self) -> bool {

@@ -65,7 +65,15 @@ pub(super) fn read(written: &[u8]) -> Option<(Entry, Option<MessageEndpoints>)> 
     let number = |at: usize| Some(u32::from_le_bytes(head.get(at..at + 4)?.try_into().ok()?));
     let (at, length) = (Tick::of_bits(number(1)?), number(5)?);
     let (way, hop) = (way(head[0])?, hop::read(head.last_chunk()?)?);
-    let passed = TracedMessage { way, hop: 0, repeats: 0, last: at, length, bytes: Bytes::copy_from_slice(bytes) };
+    let passed = TracedMessage {
+        way,
+        hop: 0,
+        repeats: 0,
+        last: at,
+        repeat_times: Vec::new(),
+        length,
+        bytes: Bytes::copy_from_slice(bytes),
+    };
     Some((Entry { at, what: EntryContent::Passed(passed) }, Some(hop)))
 }
 

@@ -5,7 +5,9 @@
 //! dropped from the middle, keeping the call's start and its current state.
 
 use crate::encoding::{self, NewEntry};
-use crate::entry::{EntriesWithEndpoints, Entry, EntryContent, MessageDirection, MessageEndpoints, Tick};
+use crate::entry::{
+    EntriesWithEndpoints, Entry, EntryContent, MAX_TIMED_RETRANSMISSIONS, MessageDirection, MessageEndpoints, Tick,
+};
 use crate::ring::{EvictionAnchor, Ring, RingHandle};
 use call::record::CdrRow;
 use foldhash::fast::FixedState;
@@ -50,9 +52,17 @@ struct CompressedEntries {
     echoes: Retransmissions,
 }
 
-/// Retransmissions, one item per entry: its index, the count and the last time.
+/// Retransmissions, one item per entry that has any.
 #[derive(Default)]
-struct Retransmissions(Vec<(u16, u16, Tick)>);
+struct Retransmissions(Vec<RetransmittedEntry>);
+
+struct RetransmittedEntry {
+    index: u16,
+    count: u16,
+    last: Tick,
+    /// At most [`MAX_TIMED_RETRANSMISSIONS`].
+    times: SmallVec<[Tick; 4]>,
+}
 
 /// A call's trace entries that were written to the shared ring buffer since its trace was last compressed.
 #[derive(Default)]
@@ -101,7 +111,7 @@ impl Entries {
         self.recognised
     }
 
-    /// Adds a message. A repeat in the same direction only increments the original's count.
+    /// Adds a message. A repeat in the same direction and with the same peer is recorded as a time of the original.
     pub(super) fn message(
         &mut self,
         ring: &Ring,
@@ -112,7 +122,7 @@ impl Entries {
         most: usize,
     ) {
         let at = self.touch(now);
-        let mark = mark(way, bytes.len(), bytes);
+        let mark = mark(way, Some(hop), bytes.len(), bytes);
         let (fresh, packed) = (&mut self.fresh, self.packed.as_deref_mut());
         if fresh.echoes.hears(&fresh.marks, mark, at)
             || packed.is_some_and(|packed| packed.echoes.hears(&packed.marks, mark, at))
@@ -191,7 +201,7 @@ impl Entries {
         }
         self.packed = Some(Box::new(CompressedEntries {
             count: all.entries.len(),
-            marks: all.entries.iter().map(mark_of).collect(),
+            marks: all.entries.iter().map(|entry| mark_of(&all, entry)).collect(),
             echoes: Retransmissions::default(),
             block: pack(&all),
         }));
@@ -254,20 +264,30 @@ impl Retransmissions {
     fn hears(&mut self, marks: &[u32], mark: u32, at: Tick) -> bool {
         let Some(place) = marks.iter().position(|known| *known == mark) else { return false };
         let place = u16::try_from(place).unwrap_or(u16::MAX);
-        match self.0.iter_mut().find(|(known, _, _)| *known == place) {
-            Some((_, count, last)) => (*count, *last) = (count.saturating_add(1), at),
-            None => self.0.push((place, 1, at)),
+        match self.0.iter_mut().find(|known| known.index == place) {
+            Some(known) => {
+                known.count = known.count.saturating_add(1);
+                known.last = at;
+                if known.times.len() < MAX_TIMED_RETRANSMISSIONS {
+                    known.times.push(at);
+                }
+            }
+            None => {
+                self.0.push(RetransmittedEntry { index: place, count: 1, last: at, times: smallvec::smallvec![at] })
+            }
         }
         true
     }
 
     /// Adds the retransmission counts to the messages of a trace section whose first `missing` entries are lost.
     fn count_in(&self, section: &mut EntriesWithEndpoints, missing: usize) {
-        for (place, count, last) in &self.0 {
-            let entry = usize::from(*place).checked_sub(missing).and_then(|place| section.entries.get_mut(place));
+        for RetransmittedEntry { index, count, last, times } in &self.0 {
+            let entry = usize::from(*index).checked_sub(missing).and_then(|place| section.entries.get_mut(place));
             if let Some(Entry { what: EntryContent::Passed(passed), .. }) = entry {
                 passed.repeats = passed.repeats.saturating_add(*count);
                 passed.last = *last;
+                passed.repeat_times.extend(times);
+                passed.repeat_times.truncate(MAX_TIMED_RETRANSMISSIONS);
             }
         }
     }
@@ -295,14 +315,15 @@ fn unpack(block: &[u8]) -> EntriesWithEndpoints {
 }
 
 /// A non-zero hash that identifies a message within a call, over its retained bytes.
-fn mark(way: MessageDirection, length: usize, bytes: &[u8]) -> u32 {
-    let hash = FixedState::default().hash_one((way as u8, length, &bytes[..bytes.len().min(MAX_MESSAGE_BYTES)]));
+fn mark(way: MessageDirection, hop: Option<MessageEndpoints>, length: usize, bytes: &[u8]) -> u32 {
+    let peer = hop.map(|hop| hop.remote);
+    let hash = FixedState::default().hash_one((way as u8, peer, length, &bytes[..bytes.len().min(MAX_MESSAGE_BYTES)]));
     u32::try_from(hash >> 32).unwrap_or(0).max(1)
 }
 
-fn mark_of(entry: &Entry) -> u32 {
+fn mark_of(section: &EntriesWithEndpoints, entry: &Entry) -> u32 {
     let EntryContent::Passed(passed) = &entry.what else { return 0 };
-    mark(passed.way, passed.length as usize, &passed.bytes)
+    mark(passed.way, section.hop_of(passed), passed.length as usize, &passed.bytes)
 }
 
 #[cfg(test)]
@@ -376,6 +397,11 @@ mod tests {
         assert_eq!(messages(&entries), expected, "packing again changes nothing");
         let EntryContent::Passed(passed) = &entries.show().entries[1].0.what else { panic!("a message") };
         assert_eq!(passed.last.span(), Duration::from_millis(19_000));
+        let EntryContent::Passed(passed) = &entries.show().entries[0].0.what else { panic!("a message") };
+        let times: Vec<u128> = passed.repeat_times.iter().map(|time| time.span().as_millis()).collect();
+        assert_eq!(times, [500, 1_500]);
+        entries.message(at(30_001), MessageDirection::In, hop(4), &message(1), MAX_MESSAGES);
+        assert_eq!(messages(&entries)[3], ("1".to_owned(), 0, Some(4)), "a copy from another address");
     }
 
     #[test]

@@ -12,6 +12,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The most retransmissions of a message whose times are kept. RFC 3261's timers allow ten.
+pub const MAX_TIMED_RETRANSMISSIONS: usize = 32;
 /// The unit of [`Tick`], in microseconds.
 const TICK_MICROS: u64 = 100;
 
@@ -81,6 +83,8 @@ pub struct TracedMessage {
     pub repeats: u16,
     /// Time of the last retransmission.
     pub last: Tick,
+    /// The times of the first [`MAX_TIMED_RETRANSMISSIONS`] retransmissions.
+    pub repeat_times: Vec<Tick>,
     /// The original length, since `bytes` may be truncated.
     pub length: u32,
     /// The message, with secrets masked.

@@ -77,7 +77,15 @@ mod tests {
             "{start}\r\nFrom: <sip:a@h>;tag={from_tag}\r\nTo: <sip:b@h>{to}\r\nCall-ID: {call_id}\r\nCSeq: 1 X\r\n\r\n"
         );
         let bytes = Bytes::from(text);
-        let passed = TracedMessage { way, hop: 0, repeats: 0, last: Tick::default(), length: 0, bytes };
+        let passed = TracedMessage {
+            way,
+            hop: 0,
+            repeats: 0,
+            last: Tick::default(),
+            repeat_times: Vec::new(),
+            length: 0,
+            bytes,
+        };
         Entry { at: Tick::default(), what: EntryContent::Passed(passed) }
     }
 

@@ -18,6 +18,7 @@ mod legs;
 mod mask;
 pub mod otlp;
 mod prefetch;
+pub mod register;
 mod ring;
 mod sample;
 mod sweeper;
@@ -33,8 +34,8 @@ use disk::DiskStore;
 pub use entries::DecodedTrace;
 use entries::Entries;
 pub use entry::{
-    CallTakeoverReason, Entry, EntryContent, GatewayFault, MessageDirection, MessageEndpoints, TakeoverReply, Tick,
-    TracedMessage,
+    CallTakeoverReason, Entry, EntryContent, GatewayFault, MAX_TIMED_RETRANSMISSIONS, MessageDirection,
+    MessageEndpoints, TakeoverReply, Tick, TracedMessage,
 };
 pub use legs::LegsByCallId;
 use otlp::{CallPhaseRecorder, SpanEvent};

@@ -74,6 +74,7 @@ impl GatewayRequestOutcome {
 pub struct Gateway {
     row: schema::Gateway,
     state: GatewayState,
+    has_responded: bool,
     /// The number of consecutive failed pings and call attempts.
     failures: u32,
     /// The time at which the outstanding OPTIONS ping counts as unanswered.
@@ -96,6 +97,7 @@ impl Gateway {
             state: if pings { GatewayState::Unknown } else { GatewayState::Up },
             next_ping: pings.then_some(now + spread),
             row,
+            has_responded: false,
             failures: 0,
             ping_lost_at: None,
             paused_until: None,
@@ -114,6 +116,12 @@ impl Gateway {
     #[must_use]
     pub const fn state(&self) -> GatewayState {
         self.state
+    }
+
+    /// Whether the gateway has responded to a ping or call. Without pings, it counts as up even before that.
+    #[must_use]
+    pub const fn has_responded(&self) -> bool {
+        self.has_responded
     }
 
     /// Whether calls should use the gateway: it is neither down nor paused.
@@ -146,6 +154,7 @@ impl Gateway {
     /// Updates the gateway's health from the outcome of a call attempt. A failure can bring the next OPTIONS ping
     /// forward but never postpones it, because a stream of failing calls would otherwise prevent all pings.
     pub fn handle_call(&mut self, now: Instant, outcome: GatewayRequestOutcome) {
+        self.has_responded |= outcome != GatewayRequestOutcome::Silence;
         if let GatewayRequestOutcome::Unavailable { retry_after: Some(pause) } = outcome {
             self.paused_until = Some(now + pause.min(MAX_RETRY_AFTER));
         }
@@ -212,6 +221,7 @@ impl Gateway {
     }
 
     fn succeed(&mut self, now: Instant) {
+        self.has_responded = true;
         self.failures = 0;
         self.spared_until = None;
         self.become_state(GatewayState::Up);

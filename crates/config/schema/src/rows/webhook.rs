@@ -43,6 +43,10 @@ words! {
         CallAction = "call.action",
         /// The recording of an ended call is stored.
         RecordingStored = "recording.stored",
+        /// `tandem doctor` has a new finding.
+        FindingOpened = "finding.opened",
+        /// A finding no longer holds.
+        FindingClosed = "finding.closed",
     }
 }
 
@@ -70,6 +74,7 @@ table! {
             .value_since("fraud.", 10)
             .value_since("call.action", 20)
             .value_since("recording.", 20)
+            .value_since("finding.", 25)
             .value_since("port.", 19)
             .value_since("call.emergency", 12),
         /// Deliver only this account's events, with the fields that it may see.

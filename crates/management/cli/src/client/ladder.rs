@@ -96,7 +96,7 @@ fn capture(client: &Client, call: &api::Call, path: &Path) -> anyhow::Result<Exi
 }
 
 /// Prints one message in full.
-fn print_message(step: &api::TraceStep) {
+pub(super) fn print_message(step: &api::TraceStep) {
     if step.way == "note" {
         return;
     }

@@ -205,7 +205,7 @@ fn gateway_text(gateway: &api::Gateway) -> String {
     notes.dedup();
     notes.extend(others.into_iter().map(|seen| format!("{} from {}{}", seen.state, seen.site, why(seen))));
     let but = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) };
-    format!("{} {}{but}", gateway.address, gateway.state)
+    format!("{} {}{but}", gateway.address, gateway.show_state(&gateway.state))
 }
 
 /// `tandem numbers`
@@ -332,11 +332,13 @@ mod tests {
             nodes: vec![share("fra-1", 3, Some(true)), share("lon-1", 0, Some(false))],
             gateways: vec![
                 api::Gateway {
+                    unconfirmed: false,
                     address: "g".into(),
                     state: "up".into(),
                     sites: vec![site("fra", "up", busy), site("lon", "down", silent)],
                 },
                 api::Gateway {
+                    unconfirmed: false,
                     address: "h".into(),
                     state: "down".into(),
                     sites: vec![site("fra", "down", busy), site("lon", "down", busy)],

@@ -201,7 +201,7 @@ fn trunk_line(view: &View, trunk: &api::Trunk, name: usize) -> Line<'static> {
     let [ingress, egress] = view.rates.of(&trunk.name);
     let limit = trunk.channels_limit.map_or_else(|| "-".to_owned(), |limit| limit.to_string());
     let TrafficStats { cps, asr, mos: heard, .. } = ingress;
-    let up = trunk.gateways.iter().filter(|gateway| gateway.state == "up").count();
+    let up = trunk.gateways.iter().filter(|gateway| gateway.show_state(&gateway.state) == "up").count();
     let full = trunk.channels_limit.is_some_and(|limit| trunk.channels_used >= limit);
     let used = Span::from(format!("{:>5}", trunk.channels_used));
     Line::from(vec![
@@ -283,7 +283,8 @@ fn of_calls(
 
 fn gateway(gateway: &api::Gateway) -> Line<'static> {
     let mut spans = vec![Span::from(format!(" gateway {} ", cut(&gateway.address, 24)))];
-    spans.push(Span::styled(format!("{:<8}", gateway.state), Style::new().fg(colour(&gateway.state))));
+    let state = gateway.show_state(&gateway.state);
+    spans.push(Span::styled(format!("{state:<8}"), Style::new().fg(colour(state))));
     let sites = gateway.sites.iter().filter(|site| site.state != gateway.state);
     let other: Vec<String> = sites.map(|site| format!("{} from {}", site.state, site.site)).collect();
     spans.push(Span::from(other.join(", ")).yellow());

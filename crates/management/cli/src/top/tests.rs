@@ -44,6 +44,7 @@ fn trunk(name: &str) -> api::Trunk {
     };
     let site = |site: &str, state: &str| api::GatewaySite { site: site.into(), state: state.into(), why: None };
     let gateway = |address: &str, state: &str| api::Gateway {
+        unconfirmed: false,
         address: address.into(),
         state: state.into(),
         sites: vec![site("fra", state), site("lon", "down")],

@@ -101,7 +101,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
                 @for vendor in vendors.into_iter().filter(|vendor| *vendor != name) {
                     label {
                         input type="checkbox" name="vendors" value=(vendor)
-                            checked[chosen.is_empty() || chosen.contains(&vendor)]; (vendor)
+                            checked[cx.form.is_empty() || chosen.contains(&vendor)]; (vendor)
                     }
                 }
             }

@@ -83,8 +83,8 @@ pub(super) async fn unregister(cx: Cx) -> Reply {
 }
 
 pub(super) async fn rejections(cx: Cx) -> Reply {
-    let reading = snapshots::customers(&cx).await;
-    let rejections = known(reading.as_ref()).map(|customers| &customers.rejections);
+    let reading = snapshots::rejections(&cx).await;
+    let rejections = known(reading.as_ref());
     let row = |source: &RejectedSource| {
         let address =
             html! { span.mono { (source.address) } @if source.banned { " " (ui::badge(StatusColour::Bad, "Banned")) } };

@@ -1,6 +1,5 @@
 //! Approves or rejects the source addresses that a customer has added to its trunk.
 
-use super::issue::{HealthIssue, Severity};
 use super::snippets::trunk_url;
 use crate::change::Change;
 use crate::ui::{self, StatusColour};
@@ -9,16 +8,6 @@ use api::{Problem, Scope};
 use maud::{Markup, html};
 use schema::Trunk;
 use schema::resource::SourceAddressApproval;
-
-/// A notice for each trunk whose customer waits for a decision.
-pub(super) fn troubles(cx: &Cx) -> Vec<HealthIssue> {
-    let trouble = |trunk: &std::sync::Arc<Trunk>| {
-        let detail = format!("Its customer wants to call from {}.", trunk.ingress.as_ref()?.requested.first()?);
-        let title = format!("Trunk {} has an address to approve", trunk.name);
-        Some(HealthIssue::new(Severity::Notice, title, detail).link(trunk_url(&trunk.name)))
-    };
-    cx.view().trunks().filter_map(trouble).collect()
-}
 
 pub(super) fn card(cx: &Cx, trunk: &Trunk) -> Markup {
     let addresses = control::changes::operations::customer_addresses(trunk);

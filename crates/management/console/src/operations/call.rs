@@ -168,7 +168,7 @@ fn routing(cx: &Cx, steps: &[api::TraceStep], earlier: &[Cdr], last: &Cdr) -> Ma
                     @if !row.get(Column::CalledOut).is_empty() {
                         p { "Sent as " span.mono { (row.get(Column::CalledOut)) } }
                     }
-                    @if !row.is_answered() && !summary::GENERIC_CDR_REASONS.contains(&row.get(Column::Reason)) {
+                    @if !row.is_answered() && !control::findings::quality::GENERIC_CDR_REASONS.contains(&row.get(Column::Reason)) {
                         p { (ui::capitalised(row.get(Column::Reason))) }
                     }
                 }

@@ -21,15 +21,6 @@ const FRAUD_STOP_ACTIONS: [(&str, &str); 2] = [("block", "reject new calls"), ("
 /// The most incidents that are listed.
 const MAX_LISTED_INCIDENTS: usize = 200;
 
-fn is_active(incident: &Incident, action: &str) -> bool {
-    incident.actions.iter().any(|taken| taken.action == action && taken.undone.is_none())
-}
-
-/// Whether an incident's calls are both blocked and ended.
-pub(super) fn is_stopped(incident: &Incident) -> bool {
-    FRAUD_STOP_ACTIONS.iter().all(|(action, _)| is_active(incident, action))
-}
-
 fn destinations(incident: &Incident) -> String {
     let prefixes: Vec<String> =
         incident.destinations.iter().map(|it| format!("+{}", it.trim_start_matches('+'))).collect();
@@ -49,7 +40,7 @@ fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
     let filter =
         IncidentFilter { account: account.map(str::to_owned), limit: Some(MAX_LISTED_INCIDENTS), ..Default::default() };
     let mut open = incidents::list(cx.tables(), &filter).incidents;
-    open.sort_by_key(is_stopped);
+    open.sort_by_key(Incident::is_stopped);
     if open.is_empty() {
         let hint = "None. Tandem opens one when an account exceeds a fraud limit or matches a detector.";
         return html! { p.muted { (hint) } };
@@ -60,7 +51,7 @@ fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
                 @let path = format!("/fraud/incidents/{}", incident.id);
                 li {
                     span {
-                        @if is_stopped(incident) { (ui::badge(StatusColour::Info, "Stopped")) }
+                        @if incident.is_stopped() { (ui::badge(StatusColour::Info, "Stopped")) }
                         @else { (ui::badge(StatusColour::Bad, "Open")) }
                     }
                     div {
@@ -82,7 +73,7 @@ fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
                     }
                     @if cx.may(Scope::Tables) {
                         div.row {
-                            @if !is_stopped(incident) {
+                            @if !incident.is_stopped() {
                                 (ui::action(cx, format!("{path}/stop"), "Stop these calls", StatusColour::Bad))
                             }
                             (ui::action(cx, format!("{path}/close"), "Close", StatusColour::Neutral))

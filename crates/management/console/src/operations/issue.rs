@@ -1,27 +1,17 @@
-//! One thing that needs attention, and how a list of them looks.
+//! How a finding, and a list of them, looks.
 
-use crate::Cx;
+use super::snippets::{account_url, clock, moment, spending_url, trunk_url};
 use crate::chart::{self, SeriesColour};
 use crate::ui::{self, StatusColour};
+use crate::{Cx, url};
+use api::{Finding, Severity};
 use maud::{Markup, html};
 
-/// How urgent a trouble is, the most urgent first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Severity {
-    /// Calls fail or money is lost.
-    Critical,
-    Warning,
-    /// Intended, or over.
-    Notice,
-}
-
-impl Severity {
-    fn badge(self) -> Markup {
-        match self {
-            Self::Critical => ui::badge(StatusColour::Bad, "Critical"),
-            Self::Warning => ui::badge(StatusColour::Warn, "Warning"),
-            Self::Notice => ui::badge(StatusColour::Info, "Notice"),
-        }
+fn badge(severity: Severity) -> Markup {
+    match severity {
+        Severity::Critical => ui::badge(StatusColour::Bad, "Critical"),
+        Severity::Warning => ui::badge(StatusColour::Warn, "Warning"),
+        Severity::Notice => ui::badge(StatusColour::Info, "Notice"),
     }
 }
 
@@ -42,13 +32,36 @@ pub(super) struct Sparkline {
 }
 
 impl HealthIssue {
-    pub(super) fn new(severity: Severity, title: impl Into<String>, detail: impl Into<String>) -> Self {
-        Self { severity, title: title.into(), detail: detail.into(), href: None, trend: None }
+    pub(super) fn from_finding(cx: &Cx, finding: &Finding) -> Self {
+        let title = match &finding.node {
+            Some(node) => format!("Node {node}: {}", finding.what),
+            None => ui::capitalised(&finding.what),
+        };
+        let since = finding.since.as_deref().map(|since| format!("since {}", clock(cx, moment(since))));
+        let sentences = finding.evidence.iter().chain(&since).chain([&finding.fix]);
+        let detail = Vec::from_iter(sentences.map(|sentence| ui::capitalised(sentence) + ".")).join(" ");
+        Self {
+            severity: finding.severity,
+            title: title.replace('`', ""),
+            detail,
+            href: subject_url(finding),
+            trend: None,
+        }
     }
+}
 
-    pub(super) fn link(self, href: String) -> Self {
-        Self { href: Some(href), ..self }
-    }
+/// The page with a finding's details or remedy.
+fn subject_url(finding: &Finding) -> Option<String> {
+    let name = &finding.subject;
+    Some(match (&*finding.check, &*finding.subject_type) {
+        ("fraud", _) => spending_url(name),
+        ("authentication", _) => url("/rejections", &[("sources.q", name)]),
+        ("quality", subject_type) => super::quality_subjects::finding_url(subject_type, name)?,
+        ("vendors", "trunk") => "/vendors".to_owned(),
+        (_, "trunk") => trunk_url(name),
+        (_, "account") => account_url(name),
+        _ => return None,
+    })
 }
 
 /// The first `limit` troubles, with a link to all. In an outage, every customer has one.
@@ -65,7 +78,7 @@ pub(super) fn list(troubles: &[HealthIssue]) -> Markup {
         ul.troubles {
             @for HealthIssue { severity, title, detail, href, trend } in troubles {
                 li {
-                    span { (severity.badge()) }
+                    span { (badge(*severity)) }
                     div {
                         strong { @if let Some(href) = href { a href=(href) { (title) } } @else { (title) } }
                         p { (ui::prose(detail)) }

@@ -1,6 +1,5 @@
 //! The overview: the cluster's load, its sites and nodes, and what is wrong now.
 
-use super::current_issues::{self, is_down};
 use super::issue::{self, HealthIssue};
 use super::snapshots::{self, HOUR_MS, LastDayCallTotals, known, shown};
 use super::snippets::{UNKNOWN_VALUE_DASH, clock, counted, figure};
@@ -10,6 +9,7 @@ use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply};
 use cdr::Measures;
 use cdr_reports::{TrafficFigures, TrafficSide};
+use control::findings::cluster::{is_down, nodes_by_site};
 use control::reports::degradation::{CallQualitySurvey, LAST_HOUR_FIRST_QUARTER_INDEX, recent};
 use maud::{Markup, html};
 use primitives::clock::Wall;
@@ -18,15 +18,11 @@ use primitives::clock::Wall;
 const MAX_OVERVIEW_ISSUES: usize = 6;
 
 pub(super) async fn page(cx: Cx) -> Reply {
-    let (status, survey, day, customers, findings) = tokio::join!(
-        snapshots::status(&cx),
-        snapshots::survey(&cx),
-        snapshots::day(&cx),
-        snapshots::customers(&cx),
-        snapshots::findings(&cx)
-    );
+    let (status, survey, day, findings) =
+        tokio::join!(snapshots::status(&cx), snapshots::survey(&cx), snapshots::day(&cx), snapshots::findings(&cx));
     let (status, survey) = (status?, known(survey.as_ref()));
-    let troubles = current_issues::all(&cx, &status, survey, known(customers.as_ref()), known(findings.as_ref()));
+    let troubles =
+        known(findings.as_ref()).map(|found| super::doctor::to_issues(&cx, found, survey)).unwrap_or_default();
     let body = html! {
         // Until the cluster declares a silent node down, nothing else explains why its calls are not counted.
         @if !status.cluster.nodes.iter().any(is_down) { (ui::missing(&status.cluster.missing)) }
@@ -46,7 +42,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
 fn stats(cx: &Cx, status: &ClusterSnapshot, survey: Option<&CallQualitySurvey>) -> Markup {
     let nodes = &status.cluster.nodes;
     let up = nodes.iter().filter(|node| !is_down(node)).count();
-    let sites = current_issues::sites(&status.cluster);
+    let sites = nodes_by_site(&status.cluster);
     let sites_up = sites.values().filter(|nodes| nodes.iter().any(|node| !is_down(node))).count();
     let calls = ui::count(nodes.iter().filter_map(|node| node.calls).sum());
     let registered = counted(nodes.iter().filter_map(|node| node.registrations).sum::<u64>(), "registration");
@@ -84,7 +80,7 @@ fn stats(cx: &Cx, status: &ClusterSnapshot, survey: Option<&CallQualitySurvey>) 
 
 fn attention(cx: &Cx, troubles: &[HealthIssue], has_cdrs: bool, has_findings: bool) -> Markup {
     if troubles.is_empty() && !has_findings {
-        return ui::empty("Checking the nodes", "Trunks and accounts are in order.");
+        return ui::empty("Checking the cluster", "The findings appear in a moment.");
     }
     if troubles.is_empty() {
         let checked = if has_cdrs { "trunks, accounts and the calls of the last hour" } else { "trunks and accounts" };
@@ -107,7 +103,7 @@ fn sites(cluster: &api::Cluster) -> Markup {
     };
     html! {
         ul.sites {
-            @for (index, (site, nodes)) in current_issues::sites(cluster).into_iter().enumerate() {
+            @for (index, (site, nodes)) in nodes_by_site(cluster).into_iter().enumerate() {
                 li {
                     strong class={ "key " (SeriesColour::Series(index).class()) } { (site) }
                     ul {
@@ -133,8 +129,7 @@ fn live_chart(cx: &Cx, status: &ClusterSnapshot) -> Markup {
         let calls = status.samples.iter().map(|sample| float(sample.calls.get(site).copied().unwrap_or(0)));
         chart.series(site, SeriesColour::Series(index), calls)
     };
-    let chart =
-        current_issues::sites(&status.cluster).into_keys().enumerate().fold(Chart::new("Live calls", labels), add);
+    let chart = nodes_by_site(&status.cluster).into_keys().enumerate().fold(Chart::new("Live calls", labels), add);
     if status.samples.len() < 2 { chart.columns() } else { chart.areas() }
 }
 

@@ -1,16 +1,17 @@
 //! Which customers, carriers and destinations went bad in the last hour, since when, and their figures.
 
-use super::issue::{self, HealthIssue, Severity, Sparkline};
+use super::issue::{self, HealthIssue, Sparkline};
+use super::quality_subjects::{QUALITY_SUBJECT_LABELS, QualitySubjectLabels, subject_url};
 use super::snapshots::{self, known, shown};
-use super::snippets::{account_url, clock, counted, figure, sip_status, trunk_url};
-use super::summary;
+use super::snippets::{account_url, clock, counted, figure, trunk_url};
 use crate::chart::{self, Chart, SeriesColour, float};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, Reply, url};
-use api::Problem;
+use api::{Finding, Problem, Severity};
 use cdr::Measures;
 use cdr_reports::{TrafficFigures, TrafficSide};
+use control::findings;
 use control::reports::degradation::{
     CallQualitySurvey, Degradation, DegradationSymptom, LAST_HOUR_FIRST_QUARTER_INDEX, QUALITY_SURVEY_QUARTER_HOURS,
     QualitySubject, QualitySubjectKind, QuarterHourTrend, recent,
@@ -20,57 +21,6 @@ use primitives::clock::Wall;
 
 /// The troubles that are listed above the ranking, unless the user asks for all.
 const MAX_SHOWN_QUALITY_ISSUES: usize = 20;
-
-/// How a kind of subject is named.
-struct QualitySubjectLabels {
-    kind: QualitySubjectKind,
-    /// In URLs.
-    slug: &'static str,
-    one: &'static str,
-    many: &'static str,
-    /// The parameter of the CDR search that selects its calls.
-    filter: &'static str,
-}
-
-const QUALITY_SUBJECT_LABELS: [QualitySubjectLabels; 4] = [
-    QualitySubjectLabels {
-        kind: QualitySubjectKind::Account,
-        slug: "customers",
-        one: "Customer",
-        many: "Customers",
-        filter: "charged_to",
-    },
-    QualitySubjectLabels {
-        kind: QualitySubjectKind::Destination,
-        slug: "destinations",
-        one: "Destination",
-        many: "Destinations",
-        filter: "destination",
-    },
-    QualitySubjectLabels {
-        kind: QualitySubjectKind::EgressTrunk,
-        slug: "egress",
-        one: "Egress trunk",
-        many: "Egress trunks",
-        filter: "egress_trunk",
-    },
-    QualitySubjectLabels {
-        kind: QualitySubjectKind::IngressTrunk,
-        slug: "ingress",
-        one: "Ingress trunk",
-        many: "Ingress trunks",
-        filter: "ingress_trunk",
-    },
-];
-
-fn names(kind: QualitySubjectKind) -> &'static QualitySubjectLabels {
-    QUALITY_SUBJECT_LABELS.iter().find(|names| names.kind == kind).expect("every kind has names")
-}
-
-/// The name is a parameter, because a destination's may be any text, even `..`.
-fn subject_url(subject: &QualitySubject) -> String {
-    url(&format!("/quality/{}", names(subject.kind).slug), &[("name", &subject.name)])
-}
 
 /// The selected degradations as troubles, the worst first.
 pub(super) fn troubles(
@@ -84,91 +34,40 @@ pub(super) fn troubles(
     all
 }
 
-/// Whether an operator has already stopped the subject's calls. No good ones will then follow to end its bad period.
-fn is_taken_out(cx: &Cx, QualitySubject { kind, name }: &QualitySubject) -> bool {
-    match kind {
-        QualitySubjectKind::Account => cx.view().account(name).is_some_and(|account| account.suspended),
-        QualitySubjectKind::EgressTrunk => cx.view().trunk(name).is_some_and(|trunk| trunk.is_disabled(api::now())),
-        QualitySubjectKind::IngressTrunk | QualitySubjectKind::Destination => false,
-    }
-}
-
-/// Whether the calls fail because a fraud incident blocks them, as intended.
-pub(super) fn is_blocked(found: &Degradation) -> bool {
-    found.cause.as_ref().is_some_and(|(code, reason)| *code == 403 && reason.contains("fraud"))
-}
-
-/// `from acme`, or `to alpha`.
-fn directed(QualitySubject { kind, name }: &QualitySubject) -> String {
-    format!(
-        "{} {name}",
-        if matches!(kind, QualitySubjectKind::Account | QualitySubjectKind::IngressTrunk) { "from" } else { "to" }
-    )
-}
-
-/// A sentence on the degradation that explains this one, or on those that this one explains.
-fn related(survey: &CallQualitySurvey, found: &Degradation) -> String {
-    const MAX_ALSO_AFFECTED_NAMES: usize = 4;
-    let explained = survey.degradations.iter().filter(|other| other.due_to.as_ref() == Some(&found.subject));
-    let names: Vec<&str> = explained.map(|other| &*other.subject.name).collect();
-    match (&found.due_to, names.len()) {
-        (Some(cause), _) => format!(" These are mostly calls {}.", directed(cause)),
-        (None, 0) => String::new(),
-        (None, ..=MAX_ALSO_AFFECTED_NAMES) => format!(" Also affects {}.", names.join(", ")),
-        (None, count) => {
-            format!(
-                " Also affects {} and {} more.",
-                names[..MAX_ALSO_AFFECTED_NAMES].join(", "),
-                count - MAX_ALSO_AFFECTED_NAMES
-            )
-        }
-    }
+/// A finding with the course of its figure; `None` if it is not about a degradation of this survey.
+pub(super) fn chart_finding(cx: &Cx, survey: &CallQualitySurvey, finding: &Finding) -> Option<HealthIssue> {
+    let is_its_cause = |found: &&Degradation| {
+        let subject_type = findings::quality::subject_type(found.subject.kind);
+        finding.check == "quality" && subject_type == finding.subject_type && found.subject.name == finding.subject
+    };
+    Some(to_issue(cx, survey, survey.degradations.iter().find(is_its_cause)?, finding.clone()))
 }
 
 fn trouble(cx: &Cx, survey: &CallQualitySurvey, found: &Degradation) -> HealthIssue {
-    let Degradation { subject, symptom, since, is_exact, until, value, usual, calls, cause, due_to } = found;
-    let (what, name, decimals, unit) = match symptom {
-        DegradationSymptom::Failures => ("Failed calls", "NER", 0, " %"),
-        DegradationSymptom::NoAnswers => ("Few answers on calls", "ASR", 0, " %"),
-        DegradationSymptom::Quiet => ("No calls", "Calls per hour", 0, ""),
-        DegradationSymptom::PoorAudio => ("Poor audio on calls", "MOS", 1, ""),
-        DegradationSymptom::SlowSetup => ("Slow setup of calls", "PDD", 1, " s"),
-    };
-    let since_text = since.map(|since| format!("{}{}", if *is_exact { "" } else { "about " }, clock(cx, since)));
-    let period = match (since_text, until) {
+    to_issue(cx, survey, found, findings::quality::describe_degradation(&cx.view(), survey, found, api::now()))
+}
+
+fn to_issue(cx: &Cx, survey: &CallQualitySurvey, found: &Degradation, finding: Finding) -> HealthIssue {
+    let Degradation { subject, symptom, since, is_exact, until, .. } = found;
+    let since = since.map(|since| format!("{}{}", if *is_exact { "" } else { "about " }, clock(cx, since)));
+    let period = match (since, until) {
         (Some(since), None) => format!("since {since}"),
         (Some(since), Some(until)) => format!("from {since} to {}", clock(cx, *until)),
         (None, None) => "for hours".to_owned(),
         (None, Some(until)) => format!("until {}", clock(cx, *until)),
     };
-    let usually = usual.map(|usual| format!(", usually {usual:.decimals$}{unit}")).unwrap_or_default();
-    let cause = cause.as_ref().map(|(code, reason)| match &**reason {
-        reason if summary::GENERIC_CDR_REASONS.contains(&reason) => format!(" Mostly {}.", sip_status(*code)),
-        reason => format!(" Mostly {}: {reason}.", sip_status(*code)),
-    });
-    let detail = match symptom {
-        DegradationSymptom::Quiet => format!("It placed {} calls per hour before.", figure(*usual, 0, "")),
-        DegradationSymptom::Failures
-        | DegradationSymptom::NoAnswers
-        | DegradationSymptom::PoorAudio
-        | DegradationSymptom::SlowSetup => {
-            let (calls, related) = (counted(*calls, "call"), related(survey, found));
-            format!("{name} {value:.decimals$}{unit} over {calls}{usually}.{}{related}", cause.unwrap_or_default())
-        }
-    };
-    let (severity, colour) = match (until, since, symptom) {
-        (Some(_), ..) => (Severity::Notice, SeriesColour::Muted),
-        _ if is_taken_out(cx, subject) || is_blocked(found) => (Severity::Notice, SeriesColour::Muted),
-        (None, Some(_), DegradationSymptom::Failures) if due_to.is_none() => (Severity::Critical, SeriesColour::Bad),
-        (None, ..) => (Severity::Warning, SeriesColour::Warn),
+    let colour = match finding.severity {
+        Severity::Critical => SeriesColour::Bad,
+        Severity::Warning => SeriesColour::Warn,
+        Severity::Notice => SeriesColour::Muted,
     };
     let course = |trend: &QuarterHourTrend| Sparkline {
-        title: name,
+        title: findings::quality::figure_name(*symptom),
         colour,
         values: trend.map(|sums| symptom.figure(&subject.figures(sums))).into(),
     };
-    let trouble = HealthIssue::new(severity, format!("{what} {} {period}", directed(subject)), detail);
-    HealthIssue { trend: survey.trends.get(subject).map(course), ..trouble.link(subject_url(subject)) }
+    let finding = Finding { what: format!("{} {period}", finding.what), since: None, ..finding };
+    HealthIssue { trend: survey.trends.get(subject).map(course), ..HealthIssue::from_finding(cx, &finding) }
 }
 
 pub(super) async fn page(cx: Cx) -> Reply {

@@ -39,7 +39,7 @@ struct SnapshotCache {
     day: PollCache<LastDayCallTotals>,
     calls: PollCache<api::Calls>,
     spending: PollCache<LiveCallSpending>,
-    customers: PollCache<CustomerIssuesSnapshot>,
+    rejections: PollCache<api::Rejections>,
     findings: PollCache<api::Findings>,
 }
 
@@ -162,19 +162,10 @@ pub(super) async fn spending(cx: &Cx, account: Option<&str>) -> PollResult<LiveC
     required(shared(cx).spending.get(account.unwrap_or_default(), CALLS_POLLING, reader).await)
 }
 
-/// What keeps customers from calling.
-pub(super) struct CustomerIssuesSnapshot {
-    pub(super) accounts: Vec<api::Account>,
-    pub(super) rejections: api::Rejections,
-}
-
-pub(super) async fn customers(cx: &Cx) -> Option<PollResult<CustomerIssuesSnapshot>> {
-    let (control, tables) = (cx.control_arc(), cx.tables().clone());
-    let reader: PollFn<CustomerIssuesSnapshot> = Arc::new(move |runtime, _| {
-        let accounts = control::billing::accounts::all(tables.view().tables(), &tables.ledger(), api::now(), |_| true);
-        Ok(CustomerIssuesSnapshot { accounts, rejections: runtime.block_on(control.rejections())? })
-    });
-    shared(cx).customers.get("", AUXILIARY_POLLING, reader).await
+pub(super) async fn rejections(cx: &Cx) -> Option<PollResult<api::Rejections>> {
+    let control = cx.control_arc();
+    let reader: PollFn<api::Rejections> = Arc::new(move |runtime, _| runtime.block_on(control.rejections()));
+    shared(cx).rejections.get("", AUXILIARY_POLLING, reader).await
 }
 
 /// The findings of `tandem doctor`, if they are already there.

@@ -3,9 +3,8 @@
 use super::snippets::sip_status;
 use crate::ui::{self, StatusColour};
 use cdr::{Amount, Cdr, Column, TotalsContribution};
+use control::findings::quality::GENERIC_CDR_REASONS;
 
-/// The CDR reasons that add nothing to the status code.
-pub(super) const GENERIC_CDR_REASONS: [&str; 2] = ["the carrier refused the call", "the phone refused the call"];
 /// The MOS below which most listeners complain.
 const POOR_MOS: Amount = Amount(3_100_000);
 

@@ -1,17 +1,17 @@
 //! The state and traffic of all trunks, and of one.
 
-use super::current_issues;
-use super::issue::{self, Severity};
+use super::issue::{self, HealthIssue};
 use super::quality;
 use super::snapshots::{self, known, shown};
-use super::snippets::{UNKNOWN_VALUE_DASH, account_url, figure, trunk_url};
+use super::snippets::{UNKNOWN_VALUE_DASH, account_url, clock, figure, trunk_url};
 use super::status::ClusterSnapshot;
 use crate::chart::{self, RankingBar, SeriesColour, float};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply, row_url, url};
-use api::{Problem, Scope};
+use api::{Problem, Scope, Severity};
 use cdr_reports::TrafficFigures;
+use control::findings::trunks::check_trunk;
 use control::reports::degradation::{CallQualitySurvey, QualitySubject, QualitySubjectKind, recent};
 use maud::{Markup, html};
 use schema::RowKey;
@@ -25,6 +25,12 @@ pub(super) fn named(cx: &Cx) -> Result<Arc<schema::Trunk>, Problem> {
     cx.view().trunk(name).cloned().ok_or_else(|| Problem::new(404, format!("there is no trunk `{name}`")))
 }
 
+/// Until when a trunk is out of service, in words; `None` if it is in service.
+fn outage(cx: &Cx, trunk: &schema::Trunk) -> Option<String> {
+    let until = trunk.disabled_until.filter(|_| !trunk.disabled);
+    trunk.is_disabled(api::now()).then(|| until.map_or_else(|| "further notice".to_owned(), |until| clock(cx, until)))
+}
+
 /// A trunk's state in a word or two.
 fn state(
     cx: &Cx,
@@ -32,8 +38,9 @@ fn state(
     row: &schema::Trunk,
     trunk: &api::Trunk,
 ) -> (StatusColour, String) {
-    let gateways = |state: &str| trunk.gateways.iter().filter(|gateway| gateway.state == state).count();
-    let (tone, state) = match current_issues::outage(cx, row) {
+    let gateways =
+        |state: &str| trunk.gateways.iter().filter(|gateway| gateway.show_state(&gateway.state) == state).count();
+    let (tone, state) = match outage(cx, row) {
         Some(until) => return (StatusColour::Info, format!("Out until {until}")),
         None if gateways("down") > 0 && gateways("down") == trunk.gateways.len() => (StatusColour::Bad, "Down"),
         None if trunk.registered == Some(false) => (StatusColour::Bad, "Not registered"),
@@ -75,7 +82,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let unread = api::Trunk::default();
     let mut trunks: Vec<_> = view.trunks().map(|row| (row, status.trunk(&row.name).unwrap_or(&unread))).collect();
     trunks.sort_by_cached_key(|(row, trunk)| {
-        let worst = current_issues::of_trunk(&cx, trunk).first().map(|trouble| trouble.severity);
+        let worst = check_trunk(&view, trunk, api::now()).first().map(|trouble| trouble.severity);
         let worst = worst.or(is_degraded(survey, &row.name).then_some(Severity::Warning));
         (worst.is_none(), worst, Reverse(trunk.channels_used), row.name.clone())
     });
@@ -130,7 +137,8 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let (status, name) = (status?, &*row.name);
     let unread = api::Trunk { name: name.to_owned(), ..api::Trunk::default() };
     let (trunk, subjects) = (status.trunk(name).unwrap_or(&unread), subjects(name));
-    let mut troubles = current_issues::of_trunk(&cx, trunk);
+    let findings = check_trunk(&cx.view(), trunk, api::now());
+    let mut troubles = Vec::from_iter(findings.iter().map(|finding| HealthIssue::from_finding(&cx, finding)));
     if let Some(survey) = known(reading.as_ref()) {
         troubles.extend(quality::troubles(&cx, survey, |found| subjects.contains(&found.subject)));
     }
@@ -209,8 +217,9 @@ fn gateways(trunk: &api::Trunk) -> Markup {
                     span.mono { (gateway.address) }
                     div.row {
                         @for seen in &gateway.sites {
-                            @let why = seen.why.as_ref().filter(|_| seen.state == "down").unwrap_or(&seen.state);
-                            (ui::badge(tone(&seen.state), format!("{}: {why}", seen.site)))
+                            @let state = gateway.show_state(&seen.state);
+                            @let why = seen.why.as_deref().filter(|_| state != "up").unwrap_or(state);
+                            (ui::badge(tone(state), format!("{}: {why}", seen.site)))
                         }
                     }
                 }

@@ -26,7 +26,7 @@ pub(super) struct FieldRenderer<'f> {
 
 impl<'f> FieldRenderer<'f> {
     pub(super) fn all(&self, row: &Value) -> Markup {
-        let usual = self.layout.usual();
+        let usual = self.layout.usual(row);
         let value = |path: &str| path.split('.').fold(row, |table, key| &table[key]);
         let items = usual.iter().map(|&(column, path)| (column, path.to_owned(), value(path))).collect();
         let (first, shown) = (self.group(items, &[], true), Vec::from_iter(usual.iter().map(|(_, path)| *path)));

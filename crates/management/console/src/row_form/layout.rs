@@ -2,6 +2,7 @@
 
 use schema::column::Column;
 use schema::{CustomerRight, Kind, SelfService};
+use serde_json::Value;
 
 /// The keys that forms leave alone: hashes follow the password, and Tandem or imports write the others.
 const KEYS_OMITTED_FROM_FORMS: [&str; 8] =
@@ -35,6 +36,12 @@ const PRIMARY_FORM_COLUMNS: &[(Kind, &str)] = &[
     (Kind::Plan, "name order margin health"),
     (Kind::Route, "prefix trunks"),
 ];
+/// The same for an existing trunk, by its role.
+const CARRIER_FORM_COLUMNS: &str =
+    "account profile channels egress.username egress.password egress.buy_deck ingress.from egress.gateways";
+const CUSTOMER_FORM_COLUMNS: &str = "account profile channels ingress.from ingress.username ingress.password ingress.registers ingress.plan egress.gateways";
+const TWO_WAY_PARTNER_FORM_COLUMNS: &str =
+    "account profile channels ingress.from ingress.plan egress.buy_deck egress.gateways";
 const DEFAULT_FORM_COLUMN_COUNT: usize = 8;
 
 /// Whether any form has this column.
@@ -50,6 +57,22 @@ pub(super) fn has_entries(column: &Column) -> bool {
 
 pub(super) fn is_country(column: &Column) -> bool {
     column.value.format == Some("iso-3166-alpha-2")
+}
+
+/// The columns that are shown first for a row. A trunk's role follows from the calls that it may place and carry.
+fn primary_columns(kind: Kind, row: &Value) -> Option<&'static str> {
+    if kind == Kind::Trunk && row["name"].is_string() {
+        let (ingress, egress) = (&row["ingress"], &row["egress"]);
+        let buys_calls = !ingress["plan"].is_null() || !ingress["username"].is_null();
+        let sells_calls = ["buy_deck", "username", "register"].iter().any(|key| !egress[key].is_null());
+        return Some(match (buys_calls, sells_calls) {
+            (true, true) => TWO_WAY_PARTNER_FORM_COLUMNS,
+            (true, false) => CUSTOMER_FORM_COLUMNS,
+            (false, false) if !row["account"].is_null() => CUSTOMER_FORM_COLUMNS,
+            (false, _) => CARRIER_FORM_COLUMNS,
+        });
+    }
+    PRIMARY_FORM_COLUMNS.iter().find(|(known, _)| *known == kind).map(|(_, paths)| *paths)
 }
 
 fn is_within(path: &str, outer: &str) -> bool {
@@ -88,11 +111,12 @@ impl<'f> FormLayout<'f> {
     }
 
     /// The columns that are shown first, with their paths.
-    pub(super) fn usual(self) -> Vec<(&'static Column, &'f str)> {
+    pub(super) fn usual(self, row: &Value) -> Vec<(&'static Column, &'f str)> {
         let section = self.kind.section();
-        let paths: Vec<&'f str> = match (self.only, PRIMARY_FORM_COLUMNS.iter().find(|(kind, _)| *kind == self.kind)) {
+        let existing = if self.is_new { &Value::Null } else { row };
+        let paths: Vec<&'f str> = match (self.only, primary_columns(self.kind, existing)) {
             (Some(only), _) => only.iter().map(String::as_str).collect(),
-            (None, Some((_, paths))) => paths.split(' ').collect(),
+            (None, Some(paths)) => paths.split(' ').collect(),
             (None, None) => {
                 let first = section
                     .columns
@@ -118,6 +142,21 @@ mod tests {
             assert!(paths.iter().all(|path| section.column(path).is_some()), "{kind}");
             assert!(section.columns.iter().all(|it| !it.is_required || paths.contains(&it.key)), "{kind}");
         }
+    }
+
+    #[test]
+    fn trunk_form_shows_only_the_password_of_its_role_first() {
+        let layout = FormLayout { kind: Kind::Trunk, only: None, is_new: false, has_account: false, rights: None };
+        let passwords = |row: Value| {
+            let usual = layout.usual(&row);
+            assert_eq!(usual.len(), primary_columns(Kind::Trunk, &row).unwrap().split(' ').count(), "all exist");
+            Vec::from_iter(usual.into_iter().map(|(_, path)| path).filter(|path| path.ends_with(".password")))
+        };
+        let (calls_out, sells) = (serde_json::json!({ "plan": "p" }), serde_json::json!({ "buy_deck": "d" }));
+        assert_eq!(passwords(serde_json::json!({ "name": "t", "ingress": { "from": [] } })), ["egress.password"]);
+        assert_eq!(passwords(serde_json::json!({ "name": "t", "account": "a", "egress": sells })), ["egress.password"]);
+        assert_eq!(passwords(serde_json::json!({ "name": "t", "ingress": calls_out })), ["ingress.password"]);
+        assert!(passwords(serde_json::json!({ "name": "t", "ingress": calls_out, "egress": sells })).is_empty());
     }
 
     #[test]

@@ -58,8 +58,8 @@ pub(super) async fn form(cx: Cx) -> Reply {
         }))
         (profile_notes(&cx, &catalogue))
         (ui::fieldset("Credentials, unless the carrier knows you by your IP address", html! {
-            (Field::text(&cx, "egress.username", "User name"))
-            (Field::secret(&cx, "egress.password", "Password"))
+            (Field::text(&cx, "egress.username", "User name at the carrier"))
+            (Field::secret(&cx, "egress.password", "Password at the carrier"))
             (Field::checkbox(&cx, "register", "The carrier requires registration"))
         }))
         (ui::fieldset("Rates and routing", html! {

@@ -4,7 +4,7 @@
 //! They are computed on the node that takes the request, and never delay the leader's queue. Only a document has all
 //! customers examined. For other changes, the work depends on the changed rows.
 
-use crate::changes::essential_calls::findings;
+use crate::changes::essential_calls::{check_gateways, find_new_demands, findings, to_dry_run};
 use crate::changes::forecast::{self, DeckChangeForecast, MAX_QUICK_FORECAST_RATE_LOOKUPS};
 use api::Problem;
 use ledger::PaymentError;
@@ -203,7 +203,8 @@ impl<'v> TablesDiff<'v> {
         }
         warnings.extend(money.warnings);
         warnings.extend(crate::changes::invoice_advice::warnings(before, after, &self.rows));
-        warnings.extend(self.broken_calls());
+        warnings.extend(self.broken_calls(handle));
+        warnings.extend(find_new_demands(before, after));
         warnings.extend(self.outages());
         warnings.extend(self.lost_caller_ids());
         if !self.is_scheduled {
@@ -230,8 +231,10 @@ impl<'v> TablesDiff<'v> {
                 warnings.extend(trunk.stranded_gateways(was).into_iter().map(warning));
             }
         }
-        let own =
-            self.new_defects().into_iter().filter(|it| it.account.as_ref() == Some(account) && it.defect.is_failure());
+        let own = self
+            .new_defects(handle)
+            .into_iter()
+            .filter(|it| it.account.as_ref() == Some(account) && it.defect.is_failure());
         // The reason may name the provider's terms, and a destination that is no number another account's row.
         let discreet = |call: DefectiveEssentialCall| DefectiveEssentialCall {
             defect: EssentialCallDefect::Fails(
@@ -246,18 +249,26 @@ impl<'v> TablesDiff<'v> {
     }
 
     /// The defects that the change gives to essential calls, at once or when its last rates begin.
-    fn new_defects(&self) -> BTreeSet<DefectiveEssentialCall> {
+    fn new_defects(&self, handle: &Handle) -> BTreeSet<DefectiveEssentialCall> {
+        if self.changed.is_empty() {
+            return BTreeSet::new();
+        }
         let now = api::now();
         let times = [now].into_iter().chain(self.repriced.values().copied().max().filter(|then| *then > now));
-        times
-            .filter(|_| !self.changed.is_empty())
-            .flat_map(|at| new_defects([self.before, self.view()], &self.changed, at))
-            .collect()
+        let dry_run = to_dry_run(&handle.member_listeners(), self.view());
+        times.flat_map(|at| new_defects([self.before, self.view()], &self.changed, &dry_run, at)).collect()
     }
 
-    /// The warnings about essential calls. Blocks.
-    pub(crate) fn broken_calls(&self) -> Vec<String> {
-        findings(&Vec::from_iter(self.new_defects())).into_iter().map(|finding| finding.what).collect()
+    /// The warnings about essential calls, and about gateways that become unreachable. Blocks.
+    pub(crate) fn broken_calls(&self, handle: &Handle) -> Vec<String> {
+        let mut all = findings(&Vec::from_iter(self.new_defects(handle)));
+        if self.rows.rows().any(|row| matches!(row, Row::Trunk(_))) {
+            let members = handle.member_listeners();
+            let check = |view: &View| check_gateways(view, &to_dry_run(&members, view), api::now());
+            let known = check(self.before);
+            all.extend(check(self.view()).into_iter().filter(|finding| !known.contains(finding)));
+        }
+        all.into_iter().map(|finding| finding.what).collect()
     }
 
     /// The account of a trunk or user, if that gives it a further plan or deck to call by.

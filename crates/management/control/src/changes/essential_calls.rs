@@ -1,10 +1,18 @@
 //! Puts the defects of essential calls into words, for previews and `tandem doctor`, and publishes their number.
 
+mod trunks;
+
+pub(crate) use trunks::{check_gateways, find_new_demands};
+
 use api::{Finding, Severity};
+use call::dry_run::{DryRun, NodeSetup};
+use placement::MemberListeners;
 use primitives::clock::Wall;
 use raft_store::{Handle, LowThreadPriorityGuard};
+use routing::View;
 use routing::plan::essential::{DefectiveEssentialCall, EssentialCallDefect, EssentialCallKind, defective_calls};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The most numbers or rows that one sentence names.
@@ -21,6 +29,20 @@ const ESSENTIAL_CALL_KINDS: [(EssentialCallKind, &str); 4] = [
     (EssentialCallKind::Did, "did"),
     (EssentialCallKind::Destination, "destination"),
 ];
+
+/// The nodes on which the essential calls of `view` are tried.
+pub(crate) fn to_dry_run(members: &[MemberListeners], view: &View) -> DryRun {
+    let parse_listener = |text: &String| {
+        let (transport, bound) = text.split_once(' ')?;
+        Some((sip::Transport::of(transport)?, bound.parse().ok()?))
+    };
+    let to_setup = |member: &MemberListeners| NodeSetup {
+        name: member.node.clone(),
+        listeners: member.listeners.iter().filter_map(parse_listener).collect(),
+        clear_keys: member.clear_keys,
+    };
+    DryRun::new(&Vec::from_iter(members.iter().map(to_setup)), view.trunks().map(|trunk| &**trunk))
+}
 
 fn listed(names: impl Iterator<Item = String>) -> String {
     let names = BTreeSet::from_iter(names);
@@ -56,6 +78,13 @@ pub(crate) fn findings(calls: &[DefectiveEssentialCall]) -> Vec<Finding> {
                 "list the numbers in a screen, with a carrier of the caller's country; `tandem route` shows the details",
             ),
             EssentialCallDefect::Fails(why) => (format!("will fail: {why}"), "`tandem route` shows the details"),
+            EssentialCallDefect::FailsFrom(carrier, why) => {
+                (format!("will fail from trunk {carrier}: {why}"), "correct that trunk if it delivers these numbers")
+            }
+            EssentialCallDefect::FormatRefused(carrier, why) => (
+                format!("will fail if trunk {carrier} sends them in E.164 with `+`: {why}"),
+                "check the trunk's ingress rules against the format that the carrier sends",
+            ),
             EssentialCallDefect::NoFailover(trunk) => {
                 (format!("will fail while trunk {trunk} is down"), "give them a second trunk")
             }
@@ -72,7 +101,8 @@ pub(crate) fn findings(calls: &[DefectiveEssentialCall]) -> Vec<Finding> {
             (false, false) => Severity::Notice,
             (true, false) | (false, true) => Severity::Warning,
         };
-        severity.finding("essential calls", format!("{subject} {predicate}"), fix)
+        let label = ESSENTIAL_CALL_KINDS.iter().find(|(known, _)| *known == kind).map_or("", |(_, label)| label);
+        severity.finding("essential calls", format!("{subject} {predicate}"), fix).about("calls", label)
     };
     groups.into_iter().map(finding).collect()
 }
@@ -83,6 +113,7 @@ pub(crate) struct EssentialCallDefects(tokio::sync::Mutex<Option<CachedEssential
 
 struct CachedEssentialCallCheck {
     revision: u64,
+    members: Arc<Vec<MemberListeners>>,
     at: Wall,
     findings: Vec<Finding>,
 }
@@ -94,21 +125,25 @@ impl EssentialCallDefects {
         let (view, at) = (tables.view(), supervise::now().wall);
         let pause_ms =
             ((view.tables().numbers().len() + view.tables().users().len()) / CHECKED_ROWS_PER_PAUSE_MS) as u64;
+        let members = tables.member_listeners();
         let holds = |check: &&CachedEssentialCallCheck| {
-            at.0.abs_diff(check.at.0)
-                < pause_ms + if check.revision == view.revision { ESSENTIAL_CALLS_CACHE_TTL_MS } else { 0 }
+            let is_unchanged = check.revision == view.revision && check.members == members;
+            at.0.abs_diff(check.at.0) < pause_ms + if is_unchanged { ESSENTIAL_CALLS_CACHE_TTL_MS } else { 0 }
         };
         if let Some(check) = last.as_ref().filter(holds) {
             return check.findings.clone();
         }
         let job = move || {
             let _low = LowThreadPriorityGuard::begin();
-            let calls = defective_calls(&view, at);
+            let dry_run = to_dry_run(&members, &view);
+            let calls = defective_calls(&view, &dry_run, at);
             for (kind, label) in ESSENTIAL_CALL_KINDS {
                 let broken = calls.iter().filter(|call| call.kind == kind && call.defect.is_failure()).count();
                 metrics::gauge!("tandem_essential_calls_broken", "kind" => label).set(broken as f64);
             }
-            CachedEssentialCallCheck { revision: view.revision, at, findings: findings(&calls) }
+            let findings =
+                [findings(&calls), check_gateways(&view, &dry_run, at), trunks::check_emergency_pings(&view, at)];
+            CachedEssentialCallCheck { revision: view.revision, members, at, findings: findings.concat() }
         };
         last.insert(supervise::blocking(job).await).findings.clone()
     }

@@ -143,9 +143,9 @@ async fn submit(tables: &Handle, by: InterventionRequester, edit: RowEdit) -> Re
     let edits = RowEdits { edits: vec![edit], permits, ..RowEdits::default() };
     let before = tables.view();
     let reply = tables.edit(EditRequest { edits, dry_run: false, by: by.signature }, by.key).await?;
-    let after = tables.view();
+    let (after, handle) = (tables.view(), tables.clone());
     let warnings = supervise::blocking(move || {
-        crate::changes::advice::TablesDiff::between(&before, after.tables()).broken_calls()
+        crate::changes::advice::TablesDiff::between(&before, after.tables()).broken_calls(&handle)
     })
     .await;
     Ok(Operation { revision: reply.revision, changes: reply.lines, warnings, ..Operation::default() })

@@ -1,24 +1,34 @@
-//! `tandem doctor`: collects what each node finds by itself, and compares the nodes.
+//! Collects the cluster's findings: what each node finds by itself, how the nodes differ, and the state of trunks,
+//! customers and calls.
 
 mod costs;
 mod links;
+pub(super) mod monitor;
 
 use super::Control;
 use super::local::{LocalResponder, blocking};
 use super::node_query::{NodeQuery, NodeReply};
+use crate::findings::{self, FindingStarts};
 use crate::node::machine::Diagnosis;
+use crate::plane::ControlPlane as _;
+use crate::reports::degradation::CallQualitySurvey;
 use api::Finding;
 use api::Severity::{Critical, Notice, Warning};
+use primitives::clock::Wall;
 use schema::resource::Audience;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use transcoder::Codec;
 
 /// The clock offset that is reported, as in the alert rules.
 const MAX_CLOCK_OFFSET_MS: u64 = 1_000;
 /// How long a failed emergency call is reported, in milliseconds.
 const FAILED_EMERGENCY_CALL_LOOKBACK_MS: u64 = 3_600_000;
+/// How long the findings wait for the CDR history, before they use its last reading.
+const CDR_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
+/// The interval at which the reporting node reads a week of costs, in milliseconds.
+const COST_CHECK_INTERVAL_MS: u64 = 300_000;
 /// The codecs that need libraries, with Debian's packages.
 const CODEC_LIBRARIES: [(&str, &str); 4] = [
     ("opus", "libopus0"),
@@ -27,11 +37,25 @@ const CODEC_LIBRARIES: [(&str, &str); 4] = [
     ("AMR-WB", "libopencore-amrwb0 and libvo-amrwbenc0"),
 ];
 
+/// Why the findings are collected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FindingsPurpose {
+    /// An operator or a program asks for them.
+    Request,
+    /// This node reports them for the cluster. Slow checks may then reuse their last result.
+    Report,
+}
+
 impl Control {
-    pub(super) async fn findings(&self) -> api::Findings {
+    pub(super) async fn findings(&self, purpose: FindingsPurpose) -> api::Findings {
         let read = |answer| if let NodeReply::Diagnosis(diagnosis) = answer { Some(diagnosis) } else { None };
-        let (cluster, own, heard) =
-            tokio::join!(self.seen(), self.local.diagnose(), self.peers.ask(&NodeQuery::Diagnose, read));
+        let known = self.local.finding_starts.lock().clone();
+        // A node that has just started learns the start times from the others instead.
+        let is_report = purpose == FindingsPurpose::Report && known.is_some();
+        let open = if is_report { known.unwrap_or_default() } else { FindingStarts::new() };
+        let query = NodeQuery::Diagnose { is_report, open };
+        let (cluster, own, heard, of_traffic) =
+            tokio::join!(self.seen(), self.local.diagnose(), self.peers.ask(&query, read), self.check_traffic(purpose));
         let replicated = self.parts.cluster.replicated();
         let named = |(id, diagnosis)| Some((replicated.member(id)?.name.to_string(), diagnosis));
         let mut nodes: BTreeMap<String, Diagnosis> = heard.replies.into_iter().filter_map(named).collect();
@@ -45,7 +69,8 @@ impl Control {
         let offsets =
             peers.iter().filter(|peer| peer.is_heard()).filter_map(|peer| Some((peer.clock_ms?, &*peer.name)));
 
-        let mut findings = of_cluster(&cluster, &heard.missing);
+        let mut findings = findings::cluster::check_cluster(&cluster, &heard.missing);
+        findings.extend(of_traffic);
         findings.extend(wrong_clocks(offsets.chain([(0, &*self.local.name)]).collect()));
         let voters = self.parts.tables.voters();
         let votes: Vec<_> = replicated.members().values().map(|it| (&*it.site, voters.contains(&it.id))).collect();
@@ -54,46 +79,138 @@ impl Control {
         findings.extend(self.essential_calls.findings(&self.parts.tables).await);
         // The author of a change is warned, but a customer or a program may have made it.
         let view = self.parts.tables.view();
-        let store = crate::plane::ControlPlane::cdr_store(self);
-        findings.extend(wholesale(&view, store.is_some()));
-        if let Some(store) = store {
-            let view = Arc::clone(&view);
-            findings.extend(blocking(move || costs::check_costs(&*store, &view, supervise::now().wall)).await);
-        }
+        findings.extend(wholesale(&view, self.cdr_store().is_some()));
         for (name, why) in blocking(move || view.tables().failing_schedules()).await {
             let what = format!("schedule {name} would fail: {why}");
             findings.push(Warning.finding("schedules", what, "change or cancel the schedule"));
         }
-        findings.extend(self.storage_warnings().into_iter().map(|it| Warning.finding(it.check, it.what, it.fix)));
+        for warning in self.storage_warnings() {
+            let alert = if warning.check == "backup" { "BackupOverdue" } else { "StorageUnconfirmed" };
+            findings.push(Warning.finding(warning.check, warning.what, warning.fix).with_alert(alert));
+        }
+        let mut starts = FindingStarts::new();
         for (name, diagnosis) in nodes {
             findings.extend(diagnosis.findings.into_iter().map(|finding| finding.on(&name)));
+            for (id, since) in diagnosis.open {
+                let earliest = starts.remove(&id).map_or_else(|| since.clone(), |known| known.min(since.clone()));
+                starts.insert(id, earliest);
+            }
         }
-        findings.sort_by_key(|finding| finding.severity);
+        findings::complete_findings(&mut findings, &starts, &api::show_time(supervise::now().wall));
+        if purpose == FindingsPurpose::Report {
+            self.local.finding_starts.lock().get_or_insert(starts);
+        }
         api::Findings { findings }
+    }
+
+    /// The findings about fraud, trunks, call quality and customers.
+    async fn check_traffic(&self, purpose: FindingsPurpose) -> Vec<Finding> {
+        let (trunks, rejections, of_cdrs) =
+            tokio::join!(self.trunks(), self.rejected_sources(), self.check_cdrs(purpose));
+        let parts = Arc::clone(&self.parts);
+        blocking(move || {
+            let (view, now) = (parts.tables.view(), supervise::now().wall);
+            let incidents = crate::billing::incidents::list(&parts.tables, &api::IncidentFilter::default()).incidents;
+            let mut all: Vec<Finding> = incidents.iter().map(findings::customers::check_incident).collect();
+            for trunk in trunks.iter().flat_map(|listing| &listing.trunks) {
+                all.extend(findings::trunks::check_trunk(&view, trunk, now));
+            }
+            all.extend(of_cdrs);
+            all.extend(findings::trunks::check_demotions(&view, &parts.trunks.quality, now));
+            let accounts = crate::billing::accounts::all(view.tables(), &parts.tables.ledger(), now, |_| true);
+            for account in &accounts {
+                all.extend(findings::customers::check_account(&view, account));
+            }
+            all.extend(findings::customers::check_rejections(&rejections.rejections, now));
+            all
+        })
+        .await
+    }
+
+    /// The findings that need the CDR history.
+    async fn check_cdrs(&self, purpose: FindingsPurpose) -> Vec<Finding> {
+        let is_witness = self.parts.cluster.replicated().member(self.parts.cluster.me()).is_some_and(|me| me.witness);
+        let Some(store) = self.cdr_store().filter(|_| !is_witness) else { return Vec::new() };
+        let (view, readings) = (self.parts.tables.view(), Arc::clone(&self.cdr_readings));
+        let check = move || {
+            // A reading that waits for a failed node must not queue further ones.
+            let mut readings = readings.try_lock()?;
+            let _low = raft_store::LowThreadPriorityGuard::begin();
+            readings.refresh(&*store, &view, purpose);
+            Some(readings.findings.clone())
+        };
+        let fresh = tokio::time::timeout(CDR_CHECK_TIMEOUT, supervise::on_own_thread("findings", check)).await;
+        let mut last = self.last_cdr_findings.lock();
+        if let Ok(Some(Some(findings))) = fresh {
+            *last = findings;
+        } else if let Some(readings) = self.cdr_readings.try_lock() {
+            last.clone_from(&readings.findings);
+        }
+        last.clone()
+    }
+}
+
+/// What was last read from the CDR history. A failure to read it closes no finding.
+#[derive(Default)]
+pub(super) struct CdrReadings {
+    survey: Option<CallQualitySurvey>,
+    /// The findings about missing costs, with the time of their check.
+    costs: Option<(Wall, Vec<Finding>)>,
+    findings: Vec<Finding>,
+}
+
+impl CdrReadings {
+    /// Blocks.
+    fn refresh(&mut self, store: &dyn cdr::Store, view: &routing::View, purpose: FindingsPurpose) {
+        let now = supervise::now().wall;
+        let failure = match CallQualitySurvey::take(store, now, self.survey.as_ref()) {
+            Ok(survey) => {
+                self.survey = Some(survey);
+                None
+            }
+            Err(error) => {
+                let what = "the CDR history cannot be read, so failing destinations are not detected";
+                let fix = "check the nodes, or the database of `search_sink`";
+                Some(Warning.finding("history", what, fix).with_evidence(error.to_string()))
+            }
+        };
+        let is_recent = self.costs.as_ref().is_some_and(|(at, _)| now.0.abs_diff(at.0) < COST_CHECK_INTERVAL_MS);
+        if failure.is_none() && (purpose == FindingsPurpose::Request || !is_recent) {
+            self.costs = Some((now, costs::check_costs(store, view, now)));
+        }
+        self.findings =
+            self.survey.iter().flat_map(|survey| findings::quality::check_quality(view, survey, now)).collect();
+        self.findings.extend(self.costs.iter().flat_map(|(_, findings)| findings.clone()).chain(failure));
     }
 }
 
 impl LocalResponder {
+    pub(super) async fn answer_diagnose(&self, is_report: bool, open: FindingStarts) -> NodeReply {
+        if is_report {
+            *self.finding_starts.lock() = Some(open);
+        }
+        NodeReply::Diagnosis(self.diagnose().await)
+    }
+
     pub(super) async fn diagnose(&self) -> Diagnosis {
         let unclosed_period = self.unclosed_period.lock().clone();
+        let open = self.finding_starts.lock().clone().unwrap_or_default();
         let (machine, parts) = (Arc::clone(&self.machine), Arc::clone(&self.parts));
         blocking(move || {
             let mut diagnosis = machine.diagnose(supervise::now().wall);
-            diagnosis.findings.extend(unclosed_period);
+            diagnosis.open = open;
+            diagnosis.findings.extend(unclosed_period.map(|finding| finding.with_alert("MonthNotClosed")));
             if let Some((at, what)) = parts.trunks.emergency_calls.last_failure()
                 && supervise::now().wall.0 < at.0 + FAILED_EMERGENCY_CALL_LOOKBACK_MS
             {
                 let fix = "contact the caller, and look at the call with `tandem calls show`";
-                diagnosis.findings.push(Critical.finding(
-                    "essential calls",
-                    format!("{what} at {}", api::show_time(at)),
-                    fix,
-                ));
+                let finding = Critical.finding("essential calls", format!("{what} at {}", api::show_time(at)), fix);
+                diagnosis.findings.push(finding.with_start(api::show_time(at)).with_alert("EmergencyCallFailed"));
             }
             if !parts.cdr.stores() {
                 let what = "the disk is full, failing or too slow, so the node cannot store CDRs and takes no calls";
                 let fix = "free space in `data_dir`, or check its disk; the node returns to service by itself";
-                diagnosis.findings.insert(0, Critical.finding("disk", what, fix));
+                diagnosis.findings.insert(0, Critical.finding("disk", what, fix).with_alert("CdrNotStoring"));
             }
             let (replicated, peers) = (parts.cluster.replicated(), parts.cluster.mesh().map(mesh::Handle::peers));
             let detoured = peers.iter().flatten().filter(|peer| peer.via.is_some());
@@ -186,38 +303,6 @@ fn missing_codecs(view: &routing::View) -> Vec<Finding> {
     CODEC_LIBRARIES.into_iter().filter_map(missing).collect()
 }
 
-fn of_cluster(cluster: &api::Cluster, unchecked: &[api::Missing]) -> Vec<Finding> {
-    let mut all = Vec::new();
-    if !cluster.quorum {
-        let what = "the cluster has no quorum, so no call is taken over and nothing can be changed";
-        all.push(Critical.finding("cluster", what, "start or reconnect a majority of the voting nodes"));
-    }
-    if cluster.revision == 0 {
-        let what = "the tables are empty, so every call is rejected";
-        all.push(Notice.finding("cluster", what, "add trunks with the console or `tandem apply`, or restore a backup"));
-    }
-    for node in &cluster.nodes {
-        // A node with another history refuses queries, and has its own finding.
-        if let Some(missing) = cluster.missing.iter().chain(unchecked).find(|missing| missing.node == node.name)
-            && !cluster.diverged.contains(&node.name)
-        {
-            let what = format!("the node does not answer ({})", missing.why);
-            let dns = if node.address.parse::<SocketAddr>().is_ok() { "" } else { " check its DNS record," };
-            let fix = format!("run `tandem doctor` on its host,{dns} and allow TCP to {}", node.address);
-            all.push(Critical.finding("cluster", what, fix).on(&node.name));
-        }
-        if let Some(data) = node.data_at_risk().filter(|_| !node.sole_copies.is_empty()) {
-            let fix = "keep its disk until another node has a copy; see docs/operate/copies.md";
-            all.push(Warning.finding("cluster", format!("only this node has {data}"), fix).on(&node.name));
-        }
-        if node.uplink_lost {
-            let what = "SIP peers answer only the other nodes, so this one takes no calls";
-            all.push(Critical.finding("cluster", what, "check its routes and firewall for SIP").on(&node.name));
-        }
-    }
-    all
-}
-
 /// Finds a site or node whose failure ends the quorum of the others. Takes each member's site, and whether it votes.
 fn fragile_quorum(members: &[(&str, bool)]) -> Option<Finding> {
     let voters: Vec<&str> = members.iter().filter(|(_, votes)| *votes).map(|(site, _)| *site).collect();
@@ -248,7 +333,10 @@ fn wrong_clocks(mut offsets: Vec<(i64, &str)>) -> Vec<Finding> {
         let (seconds, side) =
             ((offset.abs_diff(median) + 500) / 1000, if offset > median { "ahead of" } else { "behind" });
         let what = format!("the clock is {seconds} s {side} that of {reference}, so their CDRs' times disagree");
-        Warning.finding("clock", what, "run NTP on both hosts: `timedatectl set-ntp true`").on(node)
+        Warning
+            .finding("clock", what, "run NTP on both hosts: `timedatectl set-ntp true`")
+            .on(node)
+            .with_alert("ClocksDiffer")
     };
     offsets.into_iter().filter(|(offset, _)| offset.abs_diff(median) >= MAX_CLOCK_OFFSET_MS).map(finding).collect()
 }
@@ -296,7 +384,7 @@ mod tests {
     fn only_nodes_that_report_a_fact_are_compared() {
         let node = |name: &str, value: Option<&str>| {
             let facts = value.map(|value| ("key".to_owned(), value.to_owned())).into_iter().collect();
-            (name.to_owned(), Diagnosis { findings: Vec::new(), facts })
+            (name.to_owned(), Diagnosis { facts, ..Diagnosis::default() })
         };
         let mut nodes = BTreeMap::from([node("a", Some("1")), node("b", Some("1")), node("witness", None)]);
         assert_eq!(differences(&nodes), []);

@@ -150,36 +150,16 @@ impl TraceRenderer<'_> {
         hop: Option<MessageEndpoints>,
         legs: &LegsByCallId,
     ) -> api::TraceStep {
-        let (message, message_base64) = match std::str::from_utf8(&passed.bytes) {
-            Ok(text) => (Some(text.to_owned()), None),
-            Err(_) => (None, Some(BASE64_STANDARD.encode(&passed.bytes))),
-        };
-        let way = match passed.way {
-            MessageDirection::In => "in",
-            MessageDirection::Out => "out",
-            MessageDirection::Unsent => "unsent",
-        };
-        let peek = sip::peek::UnparsedMessagePeek::of(&passed.bytes);
-        let method = peek.and_then(|peek| peek.method.or_else(|| peek.cseq_method()));
+        let step = message_step(self.node, unix_us, passed.way, hop, &passed.bytes);
         api::TraceStep {
-            at: show_time(Wall(unix_us / 1_000)),
-            unix_us,
-            node: self.node.to_owned(),
             leg: legs.leg(&passed.bytes).to_owned(),
-            way: way.to_owned(),
-            what: what(&passed.bytes),
-            kind: None,
-            party: None,
-            method: method.map(|method| method.token().to_owned()).filter(|token| !token.is_empty()),
-            transport: hop.map(|hop| hop.transport.param().to_owned()),
-            local: hop.map(|hop| hop.local.to_string()),
-            remote: hop.map(|hop| hop.remote.to_string()),
             repeats: u32::from(passed.repeats),
             last_unix_us: (passed.repeats > 0).then(|| self::unix_us(visit, passed.last)),
-            sdp: has_sdp(&passed.bytes),
+            repeat_unix_us: passed.repeat_times.iter().map(|time| self::unix_us(visit, *time)).collect(),
             length: passed.length,
-            message: message.filter(|_| self.messages),
-            message_base64: message_base64.filter(|_| self.messages),
+            message: step.message.clone().filter(|_| self.messages),
+            message_base64: step.message_base64.clone().filter(|_| self.messages),
+            ..step
         }
     }
 
@@ -200,6 +180,43 @@ impl TraceRenderer<'_> {
                 dscp: leg.dscp,
             }
         })
+    }
+}
+
+/// One transmission of a message that `node` has recorded, with its text.
+pub(super) fn message_step(
+    node: &str,
+    unix_us: u64,
+    direction: MessageDirection,
+    hop: Option<MessageEndpoints>,
+    bytes: &[u8],
+) -> api::TraceStep {
+    let (message, message_base64) = match std::str::from_utf8(bytes) {
+        Ok(text) => (Some(text.to_owned()), None),
+        Err(_) => (None, Some(BASE64_STANDARD.encode(bytes))),
+    };
+    let way = match direction {
+        MessageDirection::In => "in",
+        MessageDirection::Out => "out",
+        MessageDirection::Unsent => "unsent",
+    };
+    let peek = sip::peek::UnparsedMessagePeek::of(bytes);
+    let method = peek.and_then(|peek| peek.method.or_else(|| peek.cseq_method()));
+    api::TraceStep {
+        at: show_time(Wall(unix_us / 1_000)),
+        unix_us,
+        node: node.to_owned(),
+        way: way.to_owned(),
+        what: what(bytes),
+        method: method.map(|method| method.token().to_owned()).filter(|token| !token.is_empty()),
+        transport: hop.map(|hop| hop.transport.param().to_owned()),
+        local: hop.map(|hop| hop.local.to_string()),
+        remote: hop.map(|hop| hop.remote.to_string()),
+        sdp: has_sdp(bytes),
+        length: u32::try_from(bytes.len()).unwrap_or(u32::MAX),
+        message,
+        message_base64,
+        ..api::TraceStep::default()
     }
 }
 

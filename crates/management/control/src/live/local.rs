@@ -51,6 +51,10 @@ const NEWEST_CDRS_BUDGET: PageBudget = PageBudget { bytes: MAX_NODE_REPLY_PAGE_B
 pub(super) struct LocalResponder {
     /// Why this node, as the leader, cannot close a billing period.
     pub(super) unclosed_period: parking_lot::Mutex<Option<api::Finding>>,
+    /// The open findings as of the last report; `None` until this node has made or received one.
+    pub(super) finding_starts: parking_lot::Mutex<Option<crate::findings::FindingStarts>>,
+    /// The control plane that owns this responder, for its metrics.
+    pub(super) control: OnceLock<std::sync::Weak<super::Control>>,
     pub(super) parts: Arc<Components>,
     pub(super) machine: Arc<HostMonitor>,
     pub(super) events: Arc<events::Events>,
@@ -89,6 +93,8 @@ impl LocalResponder {
             inventories: parking_lot::Mutex::default(),
             fraud: parking_lot::Mutex::default(),
             unclosed_period: parking_lot::Mutex::default(),
+            finding_starts: parking_lot::Mutex::default(),
+            control: OnceLock::new(),
             own_sinks: OnceLock::new(),
             tree: node.tree().clone(),
             name: options.name.clone(),
@@ -102,7 +108,9 @@ impl LocalResponder {
     pub(super) async fn answer(&self, question: NodeQuery) -> NodeReply {
         match question {
             NodeQuery::Node => NodeReply::Node { node: Box::new(self.node().await) },
-            NodeQuery::Diagnose => NodeReply::Diagnosis(self.diagnose().await),
+            NodeQuery::Diagnose { is_report, open } => self.answer_diagnose(is_report, open).await,
+            NodeQuery::Diagnostics { is_metrics } => self.answer_diagnostics(is_metrics).await,
+            NodeQuery::TraceRegistration { name } => self.answer_register_trace(&name),
             NodeQuery::Actors => NodeReply::Actors { actors: self.actors().await.actors },
             NodeQuery::Calls { trunk, account, call_id, after, limit } => {
                 match after.map(|id| parse(&id).ok_or(id)).transpose() {
@@ -124,11 +132,7 @@ impl LocalResponder {
                 Err(error) => NodeReply::refused(&error.to_string()),
             },
             NodeQuery::Deliveries { filter } => NodeReply::Deliveries(self.deliveries(&filter)),
-            NodeQuery::Fraud { node, activity } => {
-                let (now, mut monitor) = (supervise::now().mono, self.fraud.lock());
-                activity.into_iter().for_each(|activity| monitor.add(now, node, activity));
-                NodeReply::Fraud
-            }
+            NodeQuery::Fraud { node, activity } => self.add_fraud_activity(node, activity),
             NodeQuery::History(request) => {
                 let history = self.history.clone();
                 NodeReply::History(blocking(move || history.answer(*request)).await)
@@ -167,6 +171,12 @@ impl LocalResponder {
             NodeQuery::Rejections => NodeReply::Rejections(super::rejections::local(&self.parts)),
             NodeQuery::Unbilled { accounts } => NodeReply::Unbilled { accounts: self.unbilled(accounts).await },
         }
+    }
+
+    fn add_fraud_activity(&self, node: u64, activity: Vec<fraud::AccountActivityReport>) -> NodeReply {
+        let (now, mut monitor) = (supervise::now().mono, self.fraud.lock());
+        activity.into_iter().for_each(|activity| monitor.add(now, node, activity));
+        NodeReply::Fraud
     }
 
     /// Changes this node's own inventory.
@@ -440,7 +450,7 @@ impl LocalResponder {
             egress: traffic(&standing.traffic[1]),
             rejected,
         };
-        let troubles = standing.troubles;
+        let (troubles, responded) = (standing.troubles, standing.responded);
         let gateway = |(address, health): (Arc<str>, GatewayState)| {
             let state = match health {
                 GatewayState::Up => "up",
@@ -449,7 +459,8 @@ impl LocalResponder {
             };
             let why = troubles.iter().find(|(troubled, _)| *troubled == address).map(|(_, why)| why.to_string());
             let seen = api::GatewaySite { site: self.site.clone(), state: state.to_owned(), why };
-            api::Gateway { address: address.to_string(), state: state.to_owned(), sites: vec![seen] }
+            let unconfirmed = health == GatewayState::Up && !responded.contains(&address);
+            api::Gateway { address: address.to_string(), state: state.to_owned(), sites: vec![seen], unconfirmed }
         };
         api::Trunk {
             account,

@@ -114,6 +114,7 @@ fn add(whole: &mut api::Trunk, part: api::Trunk) {
             whole.gateways.push(gateway);
             continue;
         };
+        known.unconfirmed &= gateway.unconfirmed;
         improve(&mut known.state, &gateway.state);
         for seen in gateway.sites {
             match known.sites.iter_mut().find(|site| site.site == seen.site) {
@@ -232,7 +233,8 @@ mod tests {
             ..api::Share::default()
         };
         let seen = api::GatewaySite { site: site.to_owned(), state: gateway.to_owned(), why: None };
-        let gateway = api::Gateway { address: "g".to_owned(), state: gateway.to_owned(), sites: vec![seen] };
+        let gateway =
+            api::Gateway { address: "g".to_owned(), state: gateway.to_owned(), sites: vec![seen], unconfirmed: false };
         api::Trunk {
             name: "alpha".to_owned(),
             channels_used: used,

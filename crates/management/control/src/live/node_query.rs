@@ -57,7 +57,24 @@ pub(super) enum NodeQuery {
     /// The node's supervision tree. Requires protocol 14.
     Actors,
     /// The node's part of `tandem doctor`.
-    Diagnose,
+    Diagnose {
+        /// The sender reports the cluster's findings, and the recipient is to keep `open`.
+        #[serde(default)]
+        is_report: bool,
+        /// The start time of each open finding, by its ID.
+        #[serde(default)]
+        open: BTreeMap<String, String>,
+    },
+    /// The node's latest log lines or its metrics.
+    Diagnostics {
+        /// The metrics instead of the log.
+        is_metrics: bool,
+    },
+    /// Start or prolong a capture of REGISTER transactions, and read it.
+    TraceRegistration {
+        /// A SIP user, a trunk or an IP address.
+        name: String,
+    },
     /// The node's calls, ordered by ID.
     Calls {
         /// Only calls from or to this trunk.
@@ -237,13 +254,15 @@ impl NodeQuery {
             | Self::ReadRecording { .. }
             | Self::StoreRecording { .. }
             | Self::PauseRecording { .. } => RECORDINGS_QUERY_MIN_PROTOCOL,
-            Self::Diagnose => DIAGNOSE_QUERY_MIN_PROTOCOL,
+            Self::Diagnose { .. } => DIAGNOSE_QUERY_MIN_PROTOCOL,
             Self::ReplayRejected { .. } => SINK_REPLAY_MIN_PROTOCOL,
             Self::Settings | Self::Posted => SETTINGS_QUERY_MIN_PROTOCOL,
             Self::Inventories { .. } | Self::RecordingDigests { .. } | Self::Mirror(_) => REPLICA_QUERY_MIN_PROTOCOL,
             // A member that lacks one of these is reported as missing.
             Self::Node
             | Self::Actors
+            | Self::Diagnostics { .. }
+            | Self::TraceRegistration { .. }
             | Self::Calls { .. }
             | Self::Call { .. }
             | Self::Hangup { .. }
@@ -329,6 +348,16 @@ pub(super) enum NodeReply {
     },
     /// The reply to [`NodeQuery::Diagnose`].
     Diagnosis(crate::node::machine::Diagnosis),
+    /// The reply to [`NodeQuery::Diagnostics`].
+    Diagnostics {
+        /// The log or the metrics.
+        text: String,
+    },
+    /// The reply to [`NodeQuery::TraceRegistration`].
+    TraceRegistration {
+        /// The captured messages, the oldest first.
+        steps: Vec<api::TraceStep>,
+    },
     /// The reply to [`NodeQuery::Calls`].
     Calls(Page<api::Call>),
     /// The reply to [`NodeQuery::Call`].

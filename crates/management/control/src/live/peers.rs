@@ -174,7 +174,10 @@ pub(super) async fn exchange(
 /// Whether a query applies to a member. A witness gets only status queries and, because it may become leader, the
 /// counts of fraud control. No node gets a query that its release lacks.
 fn concerns(question: &NodeQuery, member: &Member) -> bool {
-    let is_for_witnesses = matches!(question, NodeQuery::Node | NodeQuery::Diagnose | NodeQuery::Fraud { .. });
+    let is_for_witnesses = matches!(
+        question,
+        NodeQuery::Node | NodeQuery::Diagnose { .. } | NodeQuery::Diagnostics { .. } | NodeQuery::Fraud { .. }
+    );
     member.protocol >= question.since() && (is_for_witnesses || !member.witness)
 }
 

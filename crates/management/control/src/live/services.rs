@@ -66,11 +66,14 @@ impl Services {
         };
         let control = Control::new(&node, options.machine, options.history, options.events, options.settings)?;
         let control = &Arc::new(Control { admission: options.admission, ..control });
+        control.local.policy.publish_listeners();
+        control.local.control.get_or_init(|| Arc::downgrade(control));
         let recordings = control.open_recordings(options.recording, &node.options().data_dir);
         let recordings = recordings.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?;
         let voicemail = super::voicemail::services(control, options.recording, &node.options().data_dir);
         let mut replicating = history::services(control, node.options().file_every).map_err(io::Error::other)?;
         replicating.extend(events::services(control));
+        replicating.push(super::doctor::monitor::service(control));
         replicating.extend(copies::services(control, &node.options().data_dir));
         let backup = backup::service(control, options.backup);
         replicating.push(backup.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?);

@@ -77,6 +77,7 @@ async fn exchange_settings(control: &Control) {
         if tick.is_multiple_of(PEER_SETTINGS_REFRESH_TICKS) || !policy.is_current() {
             let read = |answer| if let NodeReply::Settings(settings) = answer { Some(settings) } else { None };
             policy.update(control.peers.ask(&NodeQuery::Settings, read).await.replies);
+            policy.publish_listeners();
         }
         sleep(until_tick(STORAGE_SETTINGS_CHECK_INTERVAL)).await;
     }

@@ -22,6 +22,18 @@ pub struct Diagnosis {
     pub findings: Vec<Finding>,
     /// What should be equal on all nodes that report it. Nodes of other releases compare by these keys.
     pub facts: BTreeMap<String, String>,
+    /// The start times of the cluster's open findings that the node knows, by ID.
+    #[serde(default)]
+    pub open: BTreeMap<String, String>,
+}
+
+/// What only the executable can add to `tandem doctor --bundle`.
+pub trait DiagnosticSources: Send + Sync {
+    /// The latest lines of the log.
+    fn recent_log(&self) -> String;
+
+    /// The metrics in Prometheus's text format, with these samples.
+    fn render_metrics(&self, samples: Vec<MetricSample>) -> String;
 }
 
 proto::convert!(Diagnosis, DiagnoseReply);
@@ -32,18 +44,30 @@ pub struct HostMonitor {
     /// Each file with its earliest certificate expiry.
     certificates: Mutex<Vec<(PathBuf, i64)>>,
     checks: Box<dyn Fn() -> Diagnosis + Send + Sync>,
+    pub(crate) diagnostic_sources: Option<Box<dyn DiagnosticSources>>,
 }
 
 impl HostMonitor {
     /// Creates the source with no certificates recorded.
     pub fn new(data_dir: &Path) -> Self {
-        Self { data_dir: data_dir.to_owned(), certificates: Mutex::default(), checks: Box::new(Diagnosis::default) }
+        Self {
+            data_dir: data_dir.to_owned(),
+            certificates: Mutex::default(),
+            checks: Box::new(Diagnosis::default),
+            diagnostic_sources: None,
+        }
     }
 
     /// Adds the checks that need node.toml.
     #[must_use]
     pub fn with_checks(self, checks: impl Fn() -> Diagnosis + Send + Sync + 'static) -> Self {
         Self { checks: Box::new(checks), ..self }
+    }
+
+    /// Adds the process's log and metrics.
+    #[must_use]
+    pub fn with_diagnostic_sources(self, sources: impl DiagnosticSources + 'static) -> Self {
+        Self { diagnostic_sources: Some(Box::new(sources)), ..self }
     }
 
     /// Runs all checks of the host. Blocks.
@@ -56,9 +80,9 @@ impl HostMonitor {
                 let Some(percent) = free.saturating_mul(100).checked_div(all) else { continue };
                 let what = format!("the disk of {} has {percent} % of its {unit} left", self.data_dir.display());
                 let fix = "collect the files in `data_dir/cdr`, shorten the retention, or enlarge the disk";
-                diagnosis
-                    .findings
-                    .extend(below(percent, FREE_DISK_THRESHOLDS_PERCENT).map(|it| it.finding("disk", what, fix)));
+                let Some(severity) = below(percent, FREE_DISK_THRESHOLDS_PERCENT) else { continue };
+                let alert = (severity == Critical && unit == "space").then(|| "DiskAlmostFull".to_owned());
+                diagnosis.findings.push(Finding { alert, ..severity.finding("disk", what, fix) });
             }
         }
         for (file, ends) in self.certificates.lock().iter() {
@@ -66,7 +90,9 @@ impl HostMonitor {
             let severity = below(ends.0.saturating_sub(now.0) / 86_400_000, CERTIFICATE_EXPIRY_THRESHOLDS_DAYS);
             diagnosis.findings.extend(severity.map(|severity| {
                 let what = format!("the certificate {} is valid only until {}", file.display(), api::show_time(ends));
-                severity.finding("certificates", what, "replace the file; the node loads it without a restart")
+                let fix = "replace the file; the node loads it without a restart";
+                let alert = if severity == Critical { "CertificateExpires" } else { "CertificateExpiresSoon" };
+                severity.finding("certificates", what, fix).with_alert(alert)
             }));
         }
         diagnosis

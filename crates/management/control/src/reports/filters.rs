@@ -16,6 +16,10 @@ const MAX_NAME_SUGGESTION_CANDIDATES: usize = 10_000;
 #[must_use]
 pub fn unknown_name(tables: &Tables, parameter: &str, name: &str) -> Option<String> {
     let (kind, _) = FILTER_PARAMETERS_BY_TABLE.into_iter().find(|(_, parameters)| parameters.contains(&parameter))?;
+    // A route is explained from a trunk or a SIP user.
+    if parameter == "trunk" && tables.users().contains_key(name) {
+        return None;
+    }
     // Names such as `menu:main` stand for parties that are not trunks.
     let key = RowKey::of_id(kind, None, name).filter(|key| schema::is_name(name) && tables.get(key).is_none())?;
     let known = Vec::from_iter(

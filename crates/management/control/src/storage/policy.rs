@@ -54,6 +54,10 @@ pub(crate) struct ReportedStorageSettings {
     backup_plan: Option<BackupPlan>,
     #[serde(default)]
     can_continue_backups: bool,
+    #[serde(default)]
+    listeners: Vec<String>,
+    #[serde(default)]
+    clear_keys: bool,
 }
 
 proto::convert!(ReportedStorageSettings, GetSettingsReply);
@@ -167,7 +171,28 @@ impl StoragePolicy {
             is_backup_overdue: backups.is_own_overdue(),
             backup_plan: backups.plan(),
             can_continue_backups: backups.can_continue,
+            listeners: self
+                .parts
+                .locals
+                .sip
+                .iter()
+                .map(|it| format!("{} {}", it.transport.param(), it.bound))
+                .collect(),
+            clear_keys: self.parts.calls.settings().is_none_or(|settings| settings.clear_keys),
         }
+    }
+
+    /// Hands the listeners of the members to the tables. An older release reports none, and is left out.
+    pub(crate) fn publish_listeners(&self) {
+        let mut members = Vec::new();
+        for (node, settings) in self.members() {
+            if let Some(ReportedStorageSettings { listeners, clear_keys, .. }) = settings
+                && !listeners.is_empty()
+            {
+                members.push(placement::MemberListeners { node, listeners, clear_keys });
+            }
+        }
+        self.parts.tables.set_member_listeners(members);
     }
 
     /// Stores the reports of other nodes.

@@ -12,8 +12,17 @@ use axum::http::{Method, StatusCode};
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/api/v1/cluster", "The cluster as this node sees it", cluster).response::<Cluster>(),
-        Route::new(Method::GET, "/api/v1/doctor", "What is wrong with the nodes, and how to fix it", doctor)
-            .response::<api::Findings>(),
+        Route::new(
+            Method::GET,
+            "/api/v1/doctor",
+            "What is wrong with the cluster and its calls, and how to fix it",
+            doctor,
+        )
+        .response::<api::Findings>(),
+        Route::new(Method::GET, "/api/v1/doctor/bundle", "Collects the files for a bug report from all nodes", bundle)
+            .scope(Scope::Cluster)
+            .timeout(super::TABLES_REQUEST_TIMEOUT)
+            .response::<api::DiagnosticBundle>(),
         Route::new(Method::GET, "/api/v1/actors", "A node's supervision tree", actors)
             .query::<ActorsQuery>()
             .response::<Actors>(),
@@ -76,6 +85,10 @@ async fn actors(
 
 async fn doctor(State(state): State<AppState>) -> Result<Json<api::Findings>, Problem> {
     Ok(Json(state.control.doctor().await?))
+}
+
+async fn bundle(State(state): State<AppState>) -> Result<Json<api::DiagnosticBundle>, Problem> {
+    Ok(Json(state.control.diagnostic_bundle().await?))
 }
 
 async fn drain(State(state): State<AppState>, JsonBody(asked): JsonBody<Drain>) -> Result<Json<Drain>, Problem> {

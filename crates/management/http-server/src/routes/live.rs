@@ -37,6 +37,14 @@ pub(super) fn routes() -> Vec<Route> {
         )
         .scope(Scope::Calls)
         .for_accounts(),
+        Route::new(
+            Method::POST,
+            "/api/v1/registrations/{name}/trace",
+            "Captures the REGISTER messages of a user, trunk or IP address for five more minutes, and returns those so far",
+            trace_registration,
+        )
+        .scope(Scope::Calls)
+        .response::<api::RegistrationTrace>(),
         Route::new(Method::GET, "/api/v1/nodes", "The nodes of the cluster", nodes).response::<Nodes>(),
         Route::new(Method::GET, "/api/v1/sip-addresses", "The SIP addresses of all sites", sip_addresses)
             .for_accounts()
@@ -70,6 +78,13 @@ async fn registrations(
 ) -> LiveReply<Registrations> {
     listing.limit = Some(paging::limit(listing.limit)?);
     control::permissions::visibility::registrations(&*state.control, listing).await.map(Json)
+}
+
+async fn trace_registration(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+) -> LiveReply<api::RegistrationTrace> {
+    Ok(Json(state.control.trace_registration(name).await?))
 }
 
 async fn unregister(

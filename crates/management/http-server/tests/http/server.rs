@@ -42,6 +42,14 @@ fn call() -> api::Call {
 }
 
 impl ControlPlane for FakeControl {
+    fn diagnostic_bundle(&self) -> ReplyFuture<'_, api::DiagnosticBundle> {
+        Box::pin(async { Ok(api::DiagnosticBundle::default()) })
+    }
+
+    fn trace_registration(&self, _name: String) -> ReplyFuture<'_, api::RegistrationTrace> {
+        Box::pin(async { Ok(api::RegistrationTrace::default()) })
+    }
+
     fn ready(&self) -> Result<(), String> {
         if self.ready.load(Ordering::Relaxed) { Ok(()) } else { Err("the relay is starting".into()) }
     }

@@ -3,6 +3,7 @@
 
 use cli::output::within;
 use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::io::Write;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -14,7 +15,10 @@ const MAX_QUEUED_LOG_LINES: usize = 16_384;
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval for counting and reporting dropped lines.
 const LOG_DROP_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The size of the latest lines that are kept for `tandem doctor --bundle`, in bytes.
+const RECENT_LOG_BYTES: usize = 192 << 10;
 
+static RECENT_LOG: Mutex<VecDeque<u8>> = Mutex::new(VecDeque::new());
 static LOG_WRITER_GUARD: Mutex<Option<WorkerGuard>> = Mutex::new(None);
 static DROPPED_LOG_LINES: OnceLock<ErrorCounter> = OnceLock::new();
 
@@ -28,9 +32,34 @@ impl Drop for LogFlushGuard {
     }
 }
 
+/// Keeps the latest lines in memory, because a node cannot read its own log from journald or a container runtime.
+struct RecentLinesWriter<W>(W);
+
+impl<W: Write> Write for RecentLinesWriter<W> {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        let mut recent = RECENT_LOG.lock();
+        recent.extend(bytes);
+        while recent.len() > RECENT_LOG_BYTES {
+            let first_line = recent.iter().position(|byte| *byte == b'\n').map_or(recent.len(), |end| end + 1);
+            recent.drain(..first_line);
+        }
+        drop(recent);
+        self.0.write_all(bytes).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        self.0.flush()
+    }
+}
+
+/// The latest lines of this process's log.
+pub(crate) fn recent_lines() -> String {
+    String::from_utf8_lossy(RECENT_LOG.lock().make_contiguous()).into_owned()
+}
+
 /// Starts the process's log writer.
 pub(super) fn start() -> (NonBlocking, LogFlushGuard) {
-    let (writer, worker) = queue(std::io::stderr());
+    let (writer, worker) = queue(RecentLinesWriter(std::io::stderr()));
     *LOG_WRITER_GUARD.lock() = Some(worker);
     let _ = DROPPED_LOG_LINES.set(writer.error_counter());
     (writer, LogFlushGuard)

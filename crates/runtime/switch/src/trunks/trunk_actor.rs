@@ -26,7 +26,7 @@ pub(crate) enum TrunkActorMessage {
     /// The trunk's configuration has changed.
     Changed(Arc<Trunk>),
     /// An OPTIONS ping of this gateway has finished.
-    Pinged(Arc<str>, probe::GatewayPingResult),
+    Pinged(schema::Gateway, probe::GatewayPingResult),
     /// A REGISTER has completed. The [`TrunkFault`] applies only if it failed.
     Registered(registration::RegisterOutcome, TrunkFault, Box<CarrierRegisterSession>),
     /// A fetch of the registrar's bindings has completed. A REGISTER for `expires` seconds waits for it.
@@ -150,7 +150,7 @@ impl Actor for TrunkActor {
                 }
             }
             TrunkActorMessage::Quota(request) => state.gate.asked(request),
-            TrunkActorMessage::Pinged(address, shown) => state.pinged(now, &address, shown),
+            TrunkActorMessage::Pinged(gateway, shown) => state.pinged(now, &gateway, shown),
             TrunkActorMessage::Registered(answer, trouble, credentials) => {
                 state.credentials = credentials;
                 state.answered(now, answer, trouble);
@@ -330,10 +330,11 @@ impl TrunkActorState {
         if self.leads { self.reassert(now) } else { self.configure() }
     }
 
-    fn pinged(&mut self, now: Instant, address: &Arc<str>, (outcome, trouble): probe::GatewayPingResult) {
-        self.gate.troubles.lock().note(address, trouble);
+    fn pinged(&mut self, now: Instant, row: &schema::Gateway, (outcome, trouble): probe::GatewayPingResult) {
+        self.gate.troubles.lock().note(&row.address, trouble);
         let mut gateways = self.gate.gateways.lock();
-        let index = gateways.gateways().iter().position(|gateway| gateway.row().address == *address);
+        let is_pinged = |known: &schema::Gateway| known.address == row.address && known.transport == row.transport;
+        let index = gateways.gateways().iter().position(|gateway| is_pinged(gateway.row()));
         if let Some(machine) = index.and_then(|index| gateways.gateway_mut(index)) {
             machine.handle_ping(now, outcome);
         }
@@ -374,7 +375,7 @@ impl TrunkActorState {
                     let trunk = Arc::clone(&self.trunk);
                     supervise::spawn(async move {
                         let shown = prober.ping(Some(&trunk), &row).await;
-                        let _ = myself.cast(TrunkActorMessage::Pinged(row.address, shown));
+                        let _ = myself.cast(TrunkActorMessage::Pinged(row, shown));
                     });
                 }
                 gateway::Effect::Changed(health) => self.log_health(&gateway.row().address, health),

@@ -21,6 +21,7 @@ mod dtls_legs;
 mod echo;
 mod emergency;
 mod encryption;
+mod essential;
 mod failover;
 mod flows;
 mod forks;

@@ -1,18 +1,23 @@
 //! The calls that must work for a customer: its country's emergency numbers and helplines, its DIDs, and every
-//! destination that it has stored. Each is planned by the router, as a real call would be.
+//! destination that it has stored. Each is planned by the router, and then placed by an [`EssentialCallPlacer`].
 
 mod scope;
+mod wire;
 
 pub use scope::EssentialCallChangedRows;
+pub use wire::{EssentialCall, EssentialCallPlacer, RoutingOnly};
 
 use super::{CallOrigin, PlannedAttempts, Query, Refusal, gate, planner};
 use crate::view::View;
 use primitives::clock::Wall;
 use schema::phone::normalised;
 use schema::tables::IndexTerm;
-use schema::{AccountKind, Country, Destination, E164, Name, Number, NumberStatus, Prefix, Row, RowKey, Trunk};
+use schema::{
+    AccountKind, Country, Destination, E164, Name, Number, NumberStatus, Prefix, Row, RowKey, Srtp, Trunk, UserMedia,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use wire::WireChecker;
 
 /// Why a call is essential.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -32,6 +37,10 @@ pub enum EssentialCallKind {
 pub enum EssentialCallDefect {
     /// It fails, for this reason.
     Fails(String),
+    /// A call to a DID fails from this carrier, for this reason, but not from every carrier.
+    FailsFrom(Name, String),
+    /// A call to a DID fails if this carrier writes the number in E.164 with `+`, but not in another format.
+    FormatRefused(Name, String),
     /// It fails while this trunk is down, although the plan has another carrier.
     NoFailover(Name),
     /// No `[[screen.emergency]]` serves the caller's country with this number.
@@ -61,12 +70,23 @@ impl EssentialCallDefect {
     pub const fn is_failure(&self) -> bool {
         matches!(self, Self::Fails(_))
     }
+
+    /// Whether a call that had this defect is no worse off with `other`, whatever the reasons.
+    fn covers(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Fails(_), Self::Fails(_) | Self::FailsFrom(..) | Self::FormatRefused(..)) => true,
+            (Self::FailsFrom(known, _), Self::FailsFrom(carrier, _) | Self::FormatRefused(carrier, _))
+            | (Self::FormatRefused(known, _), Self::FormatRefused(carrier, _)) => known == carrier,
+            _ => self == other,
+        }
+    }
 }
 
 /// The defects of all essential calls. It plans a call to every DID.
 #[must_use]
-pub fn defective_calls(view: &View, at: Wall) -> Vec<DefectiveEssentialCall> {
-    let mut prober = EssentialCallChecker::new(view, at);
+pub fn defective_calls(view: &View, placer: &dyn EssentialCallPlacer, at: Wall) -> Vec<DefectiveEssentialCall> {
+    let carriers = wire::select_carriers(&[view], at, |_| false);
+    let mut prober = EssentialCallChecker::new(WireChecker::new(view, placer, carriers, at));
     scope::all_rows(view.tables()).flat_map(|row| prober.defects(&row)).collect()
 }
 
@@ -75,17 +95,23 @@ pub fn defective_calls(view: &View, at: Wall) -> Vec<DefectiveEssentialCall> {
 pub fn new_defects(
     [before, after]: [&View; 2],
     changed: &EssentialCallChangedRows,
+    placer: &dyn EssentialCallPlacer,
     at: Wall,
 ) -> Vec<DefectiveEssentialCall> {
-    let (mut old, mut new, mut found) =
-        (EssentialCallChecker::new(before, at), EssentialCallChecker::new(after, at), Vec::new());
-    for key in changed.affected([before, after], at) {
+    // A carrier that the change deletes or disables still counts, so that the loss of its calls is named.
+    let is_changed = |name: &Name| changed.has_trunk(name);
+    let carriers_before = wire::select_carriers(&[before], at, is_changed);
+    let carriers_after = wire::select_carriers(&[before, after], at, is_changed);
+    let mut old = EssentialCallChecker::new(WireChecker::new(before, placer, carriers_before, at));
+    let mut new = EssentialCallChecker::new(WireChecker::new(after, placer, carriers_after, at));
+    let mut found = Vec::new();
+    for key in changed.affected([before, after]) {
         let defects = after.tables().get(&key).map(|row| new.defects(&row)).unwrap_or_default();
         let was = (!defects.is_empty()).then(|| before.tables().get(&key)).flatten();
         let known = was.map(|row| old.defects(&row)).unwrap_or_default();
         let is_known = |call: &DefectiveEssentialCall| {
             let mut same = known.iter().filter(|it| (it.kind, &it.to) == (call.kind, &call.to));
-            same.any(|it| it.defect == call.defect || it.defect.is_failure() && call.defect.is_failure())
+            same.any(|it| it.defect.covers(&call.defect))
         };
         found.extend(defects.into_iter().filter(|call| !is_known(call)));
     }
@@ -95,21 +121,30 @@ pub fn new_defects(
 /// The kind, the called number and the defect of some calls.
 type EssentialCallDefects = Vec<(EssentialCallKind, String, EssentialCallDefect)>;
 
-/// The account, plan and country of a SIP user.
-type UserAccountPlanCountry = (Option<Name>, Option<Name>, Option<Country>);
+/// What the outgoing calls of a SIP user without restrictions of its own depend on.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct UserClass {
+    account: Option<Name>,
+    plan: Option<Name>,
+    country: Option<Country>,
+    requires_srtp: bool,
+    has_caller_id: bool,
+    /// Its codecs, and whether they are transcoded.
+    media: Option<(Vec<String>, bool)>,
+}
 
 struct EssentialCallChecker<'v> {
     view: &'v View,
     at: Wall,
-    /// Stands for the carrier that delivers calls to DIDs.
+    /// Stands for any carrier while a DID's own destinations are planned.
     carrier: Trunk,
-    /// The results for SIP users without restrictions of their own.
-    users: BTreeMap<UserAccountPlanCountry, EssentialCallDefects>,
+    users: BTreeMap<UserClass, EssentialCallDefects>,
+    wire: WireChecker<'v>,
 }
 
 impl<'v> EssentialCallChecker<'v> {
-    fn new(view: &'v View, at: Wall) -> Self {
-        Self { view, at, carrier: Trunk::named(""), users: BTreeMap::new() }
+    fn new(wire: WireChecker<'v>) -> Self {
+        Self { view: wire.view, at: wire.at, carrier: Trunk::named(""), users: BTreeMap::new(), wire }
     }
 
     const fn query<'q>(&self, origin: CallOrigin<'q>, called: &'q str) -> Query<'q> {
@@ -142,7 +177,14 @@ impl<'v> EssentialCallChecker<'v> {
         if user.is_restricted() {
             return self.dialled(origin, plan);
         }
-        let class = (user.account.clone(), plan.cloned(), self.view.notation(origin).country);
+        let class = UserClass {
+            account: user.account.clone(),
+            plan: plan.cloned(),
+            country: self.view.notation(origin).country,
+            requires_srtp: user.srtp == Srtp::Required,
+            has_caller_id: user.caller.is_some(),
+            media: user.media.as_deref().map(|media: &UserMedia| (media.codecs.clone(), media.transcode)),
+        };
         let defects = self.users.get(&class).cloned().unwrap_or_else(|| self.dialled(origin, plan));
         self.users.entry(class).or_insert(defects).clone()
     }
@@ -155,12 +197,15 @@ impl<'v> EssentialCallChecker<'v> {
             let mut listed = self.view.tables().screens().values().flat_map(|screen| &screen.emergency);
             let is_unlisted = kind == EssentialCallKind::Emergency
                 && self.view.emergency(origin, number).is_none_or(|used| !listed.any(|entry| entry == used));
-            let defect =
-                match self.judge(self.view.plan(&self.query(origin, number)), plan, Prefix::leading(country.code())) {
-                    Some(failure @ EssentialCallDefect::Fails(_)) => failure,
-                    _ if is_unlisted => EssentialCallDefect::Unlisted(country),
-                    other => other?,
-                };
+            let planned = self.view.plan(&self.query(origin, number));
+            let judged = self.judge(&planned, plan, Prefix::leading(country.code()), |planned| {
+                self.wire.place_dialled(origin, number, planned)
+            });
+            let defect = match judged {
+                Some(failure @ EssentialCallDefect::Fails(_)) => failure,
+                _ if is_unlisted => EssentialCallDefect::Unlisted(country),
+                other => other?,
+            };
             Some((kind, number.to_owned(), defect))
         };
         all.filter_map(probe).collect()
@@ -172,20 +217,24 @@ impl<'v> EssentialCallChecker<'v> {
         let called = did.number.to_string();
         let query = self.query(CallOrigin::Trunk(&self.carrier), &called);
         if let Row::Number(_) = row {
-            let failure = match normalised(did.number) == did.number {
-                true => self.view.plan(&query).err().map(|refusal| refusal.to_string()),
-                false => Some("the DID has a trunk prefix after its country code".to_owned()),
+            let of_did = match self.view.plan(&query) {
+                _ if normalised(did.number) != did.number => {
+                    vec![EssentialCallDefect::Fails("the DID has a trunk prefix after its country code".to_owned())]
+                }
+                Ok(planned) => self.wire.place_inbound(did.number, &planned),
+                Err(refusal) => vec![EssentialCallDefect::Fails(refusal.to_string())],
             };
             // A trunk or user that is the only destination fails together with the DID.
             if matches!(stored[..], [Destination::Trunk(_) | Destination::User(_)]) {
                 stored.clear();
             }
-            defects
-                .extend(failure.map(|why| (EssentialCallKind::Did, called.clone(), EssentialCallDefect::Fails(why))));
+            defects.extend(of_did.into_iter().map(|defect| (EssentialCallKind::Did, called.clone(), defect)));
         }
         for to in stored {
             let number = if let Destination::Number(number) = to { Some(*number) } else { None };
-            let defect = match self.judge(planner::forwarded(self.view, &query, &did, to), None, Prefix::EMPTY) {
+            let planned = planner::forwarded(self.view, &query, &did, to);
+            let offer = |planned: &PlannedAttempts| self.wire.offer_forwarded(&self.carrier, &called, planned);
+            let defect = match self.judge(&planned, None, Prefix::EMPTY, offer) {
                 Some(failure @ EssentialCallDefect::Fails(_)) => Some(failure),
                 _ if number.is_some_and(|number| normalised(number) != number) => Some(EssentialCallDefect::Misspelt),
                 other => other.filter(|_| number.is_some()),
@@ -213,12 +262,14 @@ impl<'v> EssentialCallChecker<'v> {
     }
 
     /// The router plans all attempts in advance, so a call survives each carrier's outage if they have two targets.
-    /// That is expected if the plan has a second carrier for `ordinary` numbers.
+    /// That is expected if the plan has a second carrier for `ordinary` numbers. `place` takes the call from its plan
+    /// to the wire.
     fn judge(
         &self,
-        planned: Result<PlannedAttempts, Refusal>,
+        planned: &Result<PlannedAttempts, Refusal>,
         plan: Option<&Name>,
         ordinary: Prefix,
+        place: impl FnOnce(&PlannedAttempts) -> Result<(), String>,
     ) -> Option<EssentialCallDefect> {
         let planned = match planned {
             Ok(planned) => planned,
@@ -230,6 +281,9 @@ impl<'v> EssentialCallChecker<'v> {
         let Some(first) = usable.next() else {
             return Some(EssentialCallDefect::Fails("their trunks are out of service".to_owned()));
         };
+        if let Err(why) = place(planned) {
+            return Some(EssentialCallDefect::Fails(why));
+        }
         let only = first
             .target
             .trunk()

@@ -3,8 +3,8 @@
 use crate::view_of;
 use primitives::clock::Wall;
 use routing::plan::essential::{
-    DefectiveEssentialCall, EssentialCallChangedRows, EssentialCallDefect, EssentialCallKind, defective_calls,
-    new_defects,
+    DefectiveEssentialCall, EssentialCallChangedRows, EssentialCallDefect, EssentialCallKind, RoutingOnly,
+    defective_calls, new_defects,
 };
 use routing::{CallOrigin, Query, View};
 use schema::{RowDiff, RowKey};
@@ -61,7 +61,7 @@ fn preview(before: &View, after: &View) -> Vec<DefectiveEssentialCall> {
         RowDiff::Added(row) | RowDiff::Changed(row) => changed.add(&row.key(), false),
         RowDiff::Gone(key, _) => changed.add(&key, false),
     });
-    new_defects([before, after], &changed, NOW)
+    new_defects([before, after], &changed, &RoutingOnly, NOW)
 }
 
 fn connects(view: &View, trunk: &str, called: &str) -> bool {
@@ -87,7 +87,8 @@ fn every_essential_call_that_a_random_change_breaks_is_named() {
         choices[changed] += 1;
         let after = view(&choices);
         let named = failures(preview(&before, &after));
-        let broken = &failures(defective_calls(&after, NOW)) - &failures(defective_calls(&before, NOW));
+        let broken = &failures(defective_calls(&after, &RoutingOnly, NOW))
+            - &failures(defective_calls(&before, &RoutingOnly, NOW));
         assert_eq!(named, broken, "choice {changed} of {choices:?}");
         kinds.extend(named.iter().map(|(kind, ..)| *kind));
 
@@ -95,7 +96,8 @@ fn every_essential_call_that_a_random_change_breaks_is_named() {
         let is_german = after.account("acme").and_then(|it| it.country()) == "DE".parse().ok();
         let dialled = ["110", "112", "116117"].into_iter().filter(|_| is_german).map(|number| ("acme", number));
         for (trunk, number) in dialled.chain(["+49301000001", "+49301000002", "+49301000003"].map(|did| ("in", did))) {
-            let was_named = || failures(defective_calls(&before, NOW)).iter().any(|(.., to)| to == number);
+            let was_named =
+                || failures(defective_calls(&before, &RoutingOnly, NOW)).iter().any(|(.., to)| to == number);
             let is_lost = connects(&before, trunk, number) && !connects(&after, trunk, number);
             assert!(!is_lost || named.iter().any(|(.., to)| to == number) || was_named(), "{number}: {choices:?}");
         }
@@ -105,9 +107,9 @@ fn every_essential_call_that_a_random_change_breaks_is_named() {
 
 #[test]
 fn a_second_carrier_is_expected_to_carry_emergency_calls_too() {
-    assert_eq!(defective_calls(&view(&[]), NOW), []);
+    assert_eq!(defective_calls(&view(&[]), &RoutingOnly, NOW), []);
     let (one_carrier, two_carriers) = (view(&[0, 0, 0, 0, 1, 0, 1]), view(&[0, 0, 0, 0, 0, 0, 1]));
-    assert_eq!(defective_calls(&one_carrier, NOW), []);
+    assert_eq!(defective_calls(&one_carrier, &RoutingOnly, NOW), []);
     let named = BTreeSet::from_iter(preview(&one_carrier, &two_carriers).into_iter().map(|it| (it.to, it.defect)));
     assert_eq!(named, [("112".to_owned(), EssentialCallDefect::NoFailover("a".into()))].into());
 }
@@ -119,7 +121,9 @@ fn a_stored_number_with_a_trunk_prefix_is_reported_and_screened_like_a_dialled_o
         let did = tables.numbers().values().next().expect("a DID");
         let to = schema::Destination::Number("+4901713920005".parse().expect("digits"));
         tables.put(schema::Row::Number(schema::Number { to, ..(**did).clone() }.into()));
-        let found = defective_calls(&View::build(&tables, 1), NOW).into_iter().find(|it| it.to == "+4901713920005");
+        let found = defective_calls(&View::build(&tables, 1), &RoutingOnly, NOW)
+            .into_iter()
+            .find(|it| it.to == "+4901713920005");
         assert_eq!(found.map(|it| it.defect.is_failure()), Some(is_failure));
     }
 }

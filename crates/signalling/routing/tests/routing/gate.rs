@@ -60,7 +60,11 @@ fn forwarding_has_the_price_and_the_blocks_of_a_dialled_call() {
         assert_eq!(sold(keys, "number:+13035550123", "carrier", DID, ""), expected, "{keys}");
         assert_eq!(sold(keys, "group:g", "carrier", DID, "").ok(), expected.clone().ok(), "{keys}");
         let view = view_of(&TABLES.replace("KEYS", keys).replace("TO", "number:+13035550123"));
-        let defects = routing::plan::essential::defective_calls(&view, Wall(1_795_258_800_000));
+        let defects = routing::plan::essential::defective_calls(
+            &view,
+            &routing::plan::essential::RoutingOnly,
+            Wall(1_795_258_800_000),
+        );
         assert_eq!(
             defects.iter().any(|it| it.to == "+13035550123" && it.defect.is_failure()),
             expected.is_err(),

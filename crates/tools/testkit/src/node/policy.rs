@@ -8,6 +8,8 @@ use std::net::SocketAddr;
 /// The node's simulated conditions and failures.
 #[derive(Clone, Debug, Default)]
 pub struct SimulatedNodeConditions {
+    /// Each gateway is called over its own transport, instead of UDP.
+    pub uses_gateway_transports: bool,
     /// The final statistics that the relay reports.
     pub media_stats: call::input::MediaStats,
     /// The inquiries that calls have made.

@@ -126,7 +126,11 @@ impl Node {
                     host: Arc::clone(&gateway.address),
                     uri: None,
                     route: None,
-                    transport: Transport::Udp,
+                    transport: match gateway.transport {
+                        schema::Transport::Tcp if self.policy.uses_gateway_transports => Transport::Tcp,
+                        schema::Transport::Tls if self.policy.uses_gateway_transports => Transport::Tls,
+                        schema::Transport::Udp | schema::Transport::Tcp | schema::Transport::Tls => Transport::Udp,
+                    },
                     remote: gateway.address.parse().ok()?,
                     flow: None,
                     q: 0,

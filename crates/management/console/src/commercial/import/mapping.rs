@@ -97,7 +97,8 @@ pub(super) fn page(
         @if preview.questions.len() > MAX_IMPORT_QUESTIONS_PER_PAGE { p.muted { (preview.questions.len() - MAX_IMPORT_QUESTIONS_PER_PAGE) " more follow." } }
         div.pair {
             @for (option, label) in IMPORT_FALLBACK_OPTIONS {
-                @let value = options.iter().rev().find(|(name, _)| name == option).map(|(_, value)| value);
+                @let value = options.iter().rev().find(|(name, _)| name == option).map(|(_, value)| value.as_str());
+                @let value = cx.posted(option).filter(|typed| !typed.is_empty()).or(value);
                 label.field { (label) input type="text" name=(option) value=[value]; }
             }
         }

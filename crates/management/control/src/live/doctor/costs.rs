@@ -27,7 +27,7 @@ pub(super) fn check_costs(store: &dyn Store, view: &View, now: Wall) -> Vec<Find
             let what = format!("trunk {name} has carried calls without a cost in the last 7 days: {calls}");
             let fix =
                 "give it a `buy_deck` with rates for them; `tandem report profit --by trunk,destination` lists them";
-            findings.push(Warning.finding("accounts", what, fix));
+            findings.push(Warning.finding("accounts", what, fix).about("trunk", name));
         }
     }
     findings

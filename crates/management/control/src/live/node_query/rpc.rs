@@ -44,7 +44,9 @@ messages! {
     by_field {
         Node {} = GetNode(GetNodeRequest),
         Actors {} = ListActors(ListActorsRequest),
-        Diagnose {} = Diagnose(DiagnoseRequest),
+        Diagnose { is_report, open } = Diagnose(DiagnoseRequest),
+        Diagnostics { is_metrics } = GetDiagnostics(GetDiagnosticsRequest),
+        TraceRegistration { name } = TraceRegistration(TraceRegistrationRequest),
         Rejections {} = ListRejections(ListRejectionsRequest),
         Calls { trunk, account, call_id, after, limit } = ListCalls(ListCallsRequest),
         Call { id, messages } = GetCall(GetCallRequest),
@@ -83,6 +85,8 @@ messages! {
     by_field {
         Node { node } = GetNode(GetNodeReply),
         Actors { actors } = ListActors(ListActorsReply),
+        Diagnostics { text } = GetDiagnostics(GetDiagnosticsReply),
+        TraceRegistration { steps } = TraceRegistration(TraceRegistrationReply),
         Call { call } = GetCall(GetCallReply),
         Hangup { found } = HangUp(HangUpReply),
         Unbilled { accounts } = GetUnbilled(GetUnbilledReply),

@@ -1,17 +1,18 @@
 //! Finds the rows whose essential calls a change can affect.
 //!
 //! Most DIDs lead straight to a trunk or user, and depend on no plan or price. They are reached only through what they
-//! lead to, so the work does not grow with their number.
+//! lead to, so the work does not grow with their number. A carrier that delivers DIDs affects all, so a sample is taken.
 
+use super::wire::delivers_dids;
 use crate::view::View;
-use primitives::clock::Wall;
 use schema::tables::IndexTerm;
-use schema::{Destination, Kind, Name, Row, RowKey, Tables, Trunk};
+use schema::{Destination, Kind, Name, Row, RowKey, Tables};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// The most new rows of one change that are examined.
 const MAX_CHECKED_NEW_CONFIG_ROWS: usize = 10_000;
+/// The most DIDs that are examined for a change of a carrier that may deliver them.
+const MAX_CHECKED_CARRIER_DIDS: usize = 10_000;
 /// The tables that affect the outbound calls of every customer.
 const TABLES_AFFECTING_ALL_CUSTOMERS: [Kind; 8] =
     [Kind::Plan, Kind::Route, Kind::Screen, Kind::Exchange, Kind::Zone, Kind::Band, Kind::State, Kind::Ported];
@@ -78,27 +79,36 @@ impl EssentialCallChangedRows {
         }
     }
 
+    pub(super) fn has_trunk(&self, name: &Name) -> bool {
+        self.rows.contains(&RowKey::Trunk(name.clone()))
+    }
+
     /// Whether the change can affect no call.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty() && !self.has_shared
     }
 
-    pub(super) fn affected(&self, [before, after]: [&View; 2], at: Wall) -> BTreeSet<RowKey> {
+    pub(super) fn affected(&self, [before, after]: [&View; 2]) -> BTreeSet<RowKey> {
         let (rows, followed, pending, callers) = Default::default();
         let mut search = EssentialCallImpactSearch {
             before,
             after,
-            at,
             rows,
             followed,
             pending,
             callers,
             has_all_callers: self.has_shared,
+            has_all_dids: false,
         };
         self.rows.iter().for_each(|key| search.changed(key));
         search.add_callers();
         search.follow_back();
+        if search.has_all_dids {
+            let numbers = after.tables().numbers();
+            let step = numbers.len().div_ceil(MAX_CHECKED_CARRIER_DIDS).max(1);
+            search.rows.extend(numbers.keys().step_by(step).copied().map(RowKey::Number));
+        }
         search.rows
     }
 }
@@ -106,7 +116,6 @@ impl EssentialCallChangedRows {
 struct EssentialCallImpactSearch<'v> {
     before: &'v View,
     after: &'v View,
-    at: Wall,
     /// The result.
     rows: BTreeSet<RowKey>,
     /// The rows that may treat a call to them differently, and those of them whose predecessors are still to be added.
@@ -116,6 +125,8 @@ struct EssentialCallImpactSearch<'v> {
     /// The accounts whose outbound calls may be treated differently, unless that holds for all.
     callers: BTreeSet<Name>,
     has_all_callers: bool,
+    /// Whether a carrier that may deliver any DID has changed.
+    has_all_dids: bool,
 }
 
 impl EssentialCallImpactSearch<'_> {
@@ -132,6 +143,10 @@ impl EssentialCallImpactSearch<'_> {
         match key {
             RowKey::Account(name) => {
                 self.callers.insert(name.clone());
+                for view in views {
+                    let mut trunks = view.tables().trunks().find(IndexTerm::Account(name));
+                    self.has_all_dids |= trunks.any(|trunk| delivers_dids(view, trunk));
+                }
                 let [was, is] = views.map(|view| view.account(name).map(|it| (it.suspended, &it.divert, it.country())));
                 if was != is {
                     self.follow(key.clone());
@@ -143,15 +158,18 @@ impl EssentialCallImpactSearch<'_> {
                 let [was, is] = views.map(|view| view.trunk(name));
                 self.callers.extend([was, is].into_iter().filter_map(|trunk| trunk?.account.clone()));
                 self.rows.insert(key.clone());
-                let state = |it: &Arc<Trunk>| (it.account.clone(), it.takes_calls(), it.is_disabled(self.at));
-                let is_switched = was.map(state) != is.map(state);
-                if is_switched {
-                    self.follow(key.clone());
+                // Nearly every column of a trunk can make a call to it or from it fail.
+                self.follow(key.clone());
+                let [delivered, delivers] =
+                    views.map(|view| view.trunk(name).is_some_and(|it| delivers_dids(view, it)));
+                self.has_all_dids |= delivered || delivers;
+                self.has_all_callers = self.has_all_callers || delivered || delivers || is_carrier(tables, name);
+                // It may now be taken for another trunk at its address.
+                let sources = [was, is].into_iter().flat_map(|trunk| trunk?.ingress.as_ref()).flat_map(|it| &it.from);
+                for other in Vec::from_iter(sources.flat_map(|block| self.before.trunks_from(block.network()))) {
+                    self.rows.insert(RowKey::Trunk(other.name.clone()));
+                    self.has_all_dids |= delivers_dids(self.before, other);
                 }
-                let has_other_terms =
-                    was.map(|it| (&it.egress, &it.numbering)) != is.map(|it| (&it.egress, &it.numbering));
-                self.has_all_callers =
-                    self.has_all_callers || (is_switched || has_other_terms) && is_carrier(tables, name);
             }
             RowKey::Deck(name) => self.repriced(name),
             RowKey::Screen(name) => {
