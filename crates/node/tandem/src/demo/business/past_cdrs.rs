@@ -46,7 +46,10 @@ pub(in crate::demo) fn write(file: &Path, nodes: &[(String, String)], now: Wall)
     while ended < now.0 {
         let (destination, node) = (*rng.pick(&destinations), rng.pick(nodes));
         let has_outage = destination.name == DEMO_DESTINATION_OUTAGE.0 && now.0 - ended < DEMO_DESTINATION_OUTAGE.1;
-        let row = call(&mut rng, destination, node, ended, has_outage);
+        let mut row = call(&mut rng, destination, node, ended, has_outage);
+        if ended / DAY_MS == now.0 / DAY_MS {
+            clear_prices(&mut row);
+        }
         if std::mem::take(&mut is_first) {
             writer.write_record(row.iter().map(|(column, _)| column))?;
         }
@@ -57,6 +60,16 @@ pub(in crate::demo) fn write(file: &Path, nodes: &[(String, String)], now: Wall)
         ended += 1 + rng.below(2 * HOUR_MS / per_hour);
     }
     Ok(writer.flush()?)
+}
+
+/// Removes the prices of a made-up call of today. The ledger charges no call from before the cluster's start, so
+/// "Spent today" would otherwise disagree with the reports of the day.
+fn clear_prices(row: &mut [(&'static str, String)]) {
+    for (column, value) in row {
+        if matches!(*column, "sell_rate" | "buy_rate" | "sell_amount" | "buy_amount" | "profit") {
+            value.clear();
+        }
+    }
 }
 
 /// The columns of one call.
