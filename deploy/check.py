@@ -19,7 +19,7 @@ OF_PROMETHEUS = {"up", "ALERTS"}
 # Cluster-wide alerts, which have no trunk or site label.
 OF_ALL = {
     "RaftNoLeader", "CallsStopped", "CallsFail", "PhonesGone", "WebhookBehind", "ScheduledChangeFailed", "MailNotSent",
-    "MonthNotClosed", "CdrHistoryLost", "EssentialCallsBroken",
+    "MonthNotClosed", "CdrHistoryLost", "EssentialCallsBroken", "NoNodeMonitored", "NodeNotMonitored",
 }
 OF_GRAFANA = {"__range", "__interval", "__interval_ms", "__rate_interval"}
 mistakes = []
@@ -76,7 +76,7 @@ def check_alert(where, rule):
         if not notes.get(note):
             wrong(f"{where}: no {note}")
     said = notes.get("summary", "")
-    if not re.search(r"\$labels\.(trunk|site|account|stream)", said) and rule["alert"] not in OF_ALL:
+    if not re.search(r"\$labels\.(trunk|site|account|stream|subject)", said) and rule["alert"] not in OF_ALL:
         wrong(f"{where}: the summary names no trunk, site, account or stream")
     path, _, anchor = notes.get("runbook_url", "").partition("#")
     page = ROOT / re.sub(r"^\{\{ \$externalURL }}/consoles/(.+)\.html$", r"docs/operate/\1.md", path)

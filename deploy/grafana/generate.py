@@ -8,6 +8,7 @@ missing data, and replay.py tests that.
 
 import json
 import pathlib
+import re
 import sys
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -23,6 +24,10 @@ RED, ORANGE, GREEN, GREY = "red", "orange", "green", "#808080"
 NO_DATA = [{"type": "special", "options": {"match": "null+nan", "result": {"text": "No data", "color": GREY, "index": 0}}}]
 # 0 while Prometheus has targets, whether or not they respond.
 WATCHING = '0 * count(up{job="tandem"})'
+# Prometheus may have other systems' alerts too.
+RULES = "".join(path.read_text() for path in HERE.parent.glob("prometheus/rules/*.yml"))
+ALERT_NAMES = "|".join(sorted(set(re.findall(r"- alert: (\w+)", RULES))))
+FIRING = f'ALERTS{{alertstate="firing", severity=~"page|ticket", alertname=~"{ALERT_NAMES}"}}'
 
 
 def per_step(function: str, metric: str, match: str) -> str:
@@ -249,7 +254,7 @@ def cluster():
         number("Nodes down", "short", "Nodes that neither Prometheus nor any other node can reach.",
                ("down", f"count(node:tandem_down:bool) or {WATCHING}"), steps((None, GREEN), (1, RED))),
         number("Alerts", "short", "Number of firing alerts.",
-               ("firing", 'count(ALERTS{alertstate="firing"}) or ' + WATCHING), steps((None, GREEN), (1, ORANGE), (5, RED))),
+               ("firing", f"count({FIRING}) or {WATCHING}"), steps((None, GREEN), (1, ORANGE), (5, RED))),
         number("Active calls", "short", "Answered calls across the cluster.",
                ("calls", 'sum(tandem_calls_active{direction="ingress"})')),
         number("Calls per second", "cps", "Inbound call attempts per second, over the last minute.",
@@ -262,7 +267,7 @@ def cluster():
                steps((None, RED), (1, GREEN)), name=True),
         table("Firing alerts", "The alerts that are firing, with the trunk, account or node that each one names.",
               "severity, alertname, subject",
-              ("alerts", "short", or_none('label_replace(label_join(ALERTS{alertstate="firing"}, "subject", " ", "trunk", "account", "node", "site"), '
+              ("alerts", "short", or_none(f'label_replace(label_join({FIRING}, "subject", " ", "subject", "trunk", "account", "node", "site"), '
                                           '"subject", "$1", "subject", " *([^ ]*).*")', "alertname")),
               # The rows have no rank, so the usual limit could hide a page.
               most=1000),

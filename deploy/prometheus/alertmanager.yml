@@ -45,6 +45,10 @@ inhibit_rules:
   - source_matchers: ['alertname=~"TrunkUnreachable|TrunkDeliversNothing"']
     target_matchers: ['alertname=~"TrunkNerFell|TrunkAsrFell|TrunkDeliversNothing|GatewayDown|GatewayDownAtSite"']
     equal: [trunk]
+  # A trunk's own alerts say more than a finding about its calls.
+  - source_matchers: ['alertname=~"TrunkUnreachable|TrunkDeliversNothing|TrunkNerFell"']
+    target_matchers: ['alertname=~"CriticalFinding|WarningFinding"']
+    equal: [trunk]
   # A fault that affects all customers is not reported for each of them.
   - source_matchers: ['alertname=~"CallsFail|CallsStopped|PhonesGone"']
     target_matchers: ['alertname=~"CustomerCallsFail|CustomerWentQuiet|CustomerPhonesGone"']

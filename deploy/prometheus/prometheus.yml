@@ -1,5 +1,5 @@
-# Prometheus configuration for three sites. Copy this directory to /etc/prometheus and list your nodes in
-# targets/tandem.yml. Run two instances in different sites, so that a site failure cannot take down all alerting.
+# A Prometheus configuration for three sites, whose nodes are listed in targets/tandem.yml. `tandem prometheus` prints
+# one for a real cluster; see README.md.
 global:
   # The alerts depend on this interval: their shortest window is one minute, and a rate needs several samples.
   scrape_interval: 10s

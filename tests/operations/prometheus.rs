@@ -54,7 +54,7 @@ impl<'lab> Prometheus<'lab> {
         }
         let targets = lab.write(&format!("{name}-targets.yml"), &targets);
         let token = lab.write("token", "none is asked for on loopback");
-        for file in ["recording.yml", "alerts.yml", "accounts.yml", "customers.yml"] {
+        for file in ["recording.yml", "alerts.yml", "accounts.yml", "customers.yml", "findings.yml"] {
             lab.write(&format!("rules-{file}"), &read(&format!("rules/{file}")));
         }
         let scrape = (SCRAPE_INTERVAL * SPEED_UP_FACTOR / speed).as_millis();

@@ -4,6 +4,7 @@
 # Prometheus itself serves the page at runbook_url, from ../consoles.
 groups:
   - name: tandem-partners
+    interval: 10s
     rules:
       - alert: TrunkNerFell
         expr: trunk_direction:tandem_ner_fell:ratio1m{direction="egress"}
@@ -239,6 +240,7 @@ groups:
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#accountrunslow"
 
   - name: tandem-nodes
+    interval: 10s
     rules:
       - alert: SiteDown
         expr: count by (site) (node:tandem_down:bool) == site:tandem_nodes:count
@@ -308,8 +310,8 @@ groups:
         annotations:
           summary: "A DNS name that {{ $labels.node }} in {{ $labels.site }} uses no longer exists"
           description: >-
-            The node uses the cached records for one more hour, and calls to that gateway then fail. Find the name by
-            searching its log for `no longer exist`, and contact the carrier.
+            If the name has no other target, the node uses the cached records for one more hour, and calls then fail.
+            Find the name by searching its log for `no longer exist`, and contact the carrier.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#dnsnamewithdrawn"
       - alert: NodeLeftDrained
         expr: tandem_node_drained == 1
@@ -561,6 +563,7 @@ groups:
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#filesnearlimit"
 
   - name: tandem-calls
+    interval: 10s
     rules:
       # Without traffic nothing fails, so no other alert detects a broken uplink, firewall or DNS record. The normal
       # evening decline is too gradual to trigger this.

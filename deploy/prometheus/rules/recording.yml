@@ -284,6 +284,7 @@ groups:
           clamp_max(sum by (account) (tandem_account_channels_used > 0) / max by (account) (tandem_account_channels_limit > 0), 1)
 
   - name: tandem-nodes-seen
+    interval: 10s
     rules:
       # Gateway status per site. A node that has just started reports no status until its first pings complete.
       - record: trunk_gateway_site:tandem_gateway_up:max

@@ -1,0 +1,54 @@
+# Alerts for the findings of `tandem doctor`, and for the monitoring itself.
+#
+# A finding whose label `alert` names another rule is left to that rule. One node reports all findings, and the next
+# one needs up to 15 s to take over, so the last 30 s count.
+groups:
+  - name: tandem-findings
+    interval: 10s
+    rules:
+      - record: subject:tandem_findings:max
+        expr: max by (level, check, subject_type, subject) (max_over_time(tandem_findings{alert=""}[30s]))
+      # The label `trunk` lets Alertmanager suppress a finding while that trunk's own alerts fire.
+      - alert: CriticalFinding
+        expr: |
+          max without (level) (
+            label_replace(subject:tandem_findings:max{level="critical", subject_type="trunk"}, "trunk", "$1", "subject", "(.*)")
+            or subject:tandem_findings:max{level="critical", subject_type!="trunk"}
+          )
+        for: 50s
+        labels: {severity: page}
+        annotations:
+          summary: "Critical finding about {{ $labels.check }}: {{ $labels.subject_type }} {{ $labels.subject }}"
+          description: "`tandem doctor` shows the evidence and the next step."
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#criticalfinding"
+      - alert: WarningFinding
+        expr: |
+          max without (level) (
+            label_replace(subject:tandem_findings:max{level="warning", subject_type="trunk"}, "trunk", "$1", "subject", "(.*)")
+            or subject:tandem_findings:max{level="warning", subject_type!="trunk"}
+          )
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Warning about {{ $labels.check }}: {{ $labels.subject_type }} {{ $labels.subject }}"
+          description: "`tandem doctor` shows the evidence and the next step."
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#warningfinding"
+      - alert: NoNodeMonitored
+        expr: absent(up{job="tandem"})
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          summary: "Prometheus has no Tandem node to scrape, so no other alert can fire"
+          description: "Run `tandem prometheus` again, and check Status > Targets in Prometheus."
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#nonodemonitored"
+      # Prometheus discovers a new node within a minute.
+      - alert: NodeNotMonitored
+        expr: |
+          max by (node) (label_replace(tandem_node_up, "node", "$1", "peer", "(.+)"))
+          unless on (node) up{job="tandem"}
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.node }} is a member of the cluster, but not a target of Prometheus"
+          description: "Its failure would raise no alert. Run `tandem prometheus` again."
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#nodenotmonitored"
