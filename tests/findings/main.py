@@ -169,7 +169,8 @@ def wait_for_alerts(expected: set[tuple[str, str]], seconds: float) -> None:
 
 def run() -> None:
     alpha, beta, dead, registrar = (Carrier(f"127.28.3.{last}") for last in range(1, 5))
-    nodes = {name: start_node(name) for name in NODES}
+    backup = f'backup = {{ directory = "{os.getcwd()}/backups" }}'
+    nodes = {name: start_node(name, backup if name == "fra-1" else "") for name in NODES}
     wait_until("the cluster forms", 90, lambda: ask("cluster", "status").count(" up ") == len(NODES))
     apply_tables(is_staged=False)
     wait_until("doctor has no finding", 90, lambda: "no problems found" in ask("doctor"))
