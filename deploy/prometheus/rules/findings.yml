@@ -1,13 +1,24 @@
 # Alerts for the findings of `tandem doctor`, and for the monitoring itself.
 #
-# A finding whose label `alert` names another rule is left to that rule. One node reports all findings, and the next
-# one needs up to 15 s to take over, so the last 30 s count.
+# A finding whose label `alert` names another rule is left to that rule for ten minutes, and for good once that rule has
+# reacted. One node reports all findings, and the next one needs up to 15 s to take over, so the last 30 s count.
 groups:
   - name: tandem-findings
     interval: 10s
     rules:
+      - record: subject_alert:tandem_findings:max
+        expr: max by (level, check, subject_type, subject, alert) (max_over_time(tandem_findings[30s]))
+      # A failed emergency call remains a finding for an hour, long after its own alert.
       - record: subject:tandem_findings:max
-        expr: max by (level, check, subject_type, subject) (max_over_time(tandem_findings{alert=""}[30s]))
+        expr: |
+          max without (alert) (
+            subject_alert:tandem_findings:max{alert=""}
+            or (subject_alert:tandem_findings:max and subject_alert:tandem_findings:max offset 10m)
+              unless on (alert) label_replace(
+                max by (alertname) (max_over_time(ALERTS{alertstate="firing"}[70m])) or max by (alertname) (ALERTS),
+                "alert", "$1", "alertname", "(.*)"
+              )
+          )
       # The label `trunk` lets Alertmanager suppress a finding while that trunk's own alerts fire.
       - alert: CriticalFinding
         expr: |

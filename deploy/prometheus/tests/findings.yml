@@ -32,6 +32,22 @@ tests:
           - labels: ALERTS{alertname="WarningFinding",alertstate="firing",severity="ticket",check="vendors",subject_type="trunk",subject="alpha",trunk="alpha"}
             value: 1
 
+  - name: a finding alerts after all if its own rule stays silent
+    interval: 10s
+    input_series:
+      - {series: 'up{job="tandem",node="fra-1"}', values: 1x120}
+      - series: 'tandem_findings{node="fra-1",level="warning",check="backup",alert="BackupOverdue"}'
+        values: 1x120
+      - series: 'tandem_findings{node="fra-1",level="critical",check="emergency calls",alert="EmergencyCallFailed"}'
+        values: 1x120
+      - {series: 'ALERTS{alertname="EmergencyCallFailed",alertstate="firing"}', values: 1x30 stale}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 12m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 17m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="WarningFinding",alertstate="firing",severity="ticket",check="backup"}', value: 1}
+
   - name: a member is no target, and then there is no target at all
     interval: 10s
     input_series:

@@ -30,6 +30,8 @@ const STATUS_POLLING: PollTiming = pace(2, 3, 600, 8_000);
 const CALLS_POLLING: PollTiming = pace(1, 5, 10, 8_000);
 /// For what a page can show later, rather than wait for.
 const AUXILIARY_POLLING: PollTiming = pace(3, 30, 120, 40);
+/// Reading findings mostly waits for other nodes, which is no reason for a long rest during an incident.
+const FINDINGS_POLLING: PollTiming = pace(3, 5, 120, 40);
 
 /// The state that the operator's pages keep between requests.
 #[derive(Default)]
@@ -170,11 +172,11 @@ pub(super) async fn rejections(cx: &Cx) -> Option<PollResult<api::Rejections>> {
 
 /// The findings of `tandem doctor`, if they are already there.
 pub(super) async fn findings(cx: &Cx) -> Option<PollResult<api::Findings>> {
-    read_findings(cx, AUXILIARY_POLLING).await
+    read_findings(cx, FINDINGS_POLLING).await
 }
 
 pub(super) async fn awaited_findings(cx: &Cx) -> PollResult<api::Findings> {
-    required(read_findings(cx, PollTiming { wait: STATUS_POLLING.wait, ..AUXILIARY_POLLING }).await)
+    required(read_findings(cx, PollTiming { wait: STATUS_POLLING.wait, ..FINDINGS_POLLING }).await)
 }
 
 async fn read_findings(cx: &Cx, pace: PollTiming) -> Option<PollResult<api::Findings>> {

@@ -4,7 +4,9 @@
 //! They are computed on the node that takes the request, and never delay the leader's queue. Only a document has all
 //! customers examined. For other changes, the work depends on the changed rows.
 
-use crate::changes::essential_calls::{check_gateways, find_new_demands, findings, to_dry_run};
+use crate::changes::essential_calls::{
+    check_gateways, find_new_demands, find_rewritten_emergency_numbers, findings, to_dry_run,
+};
 use crate::changes::forecast::{self, DeckChangeForecast, MAX_QUICK_FORECAST_RATE_LOOKUPS};
 use api::Problem;
 use ledger::PaymentError;
@@ -205,6 +207,8 @@ impl<'v> TablesDiff<'v> {
         warnings.extend(crate::changes::invoice_advice::warnings(before, after, &self.rows));
         warnings.extend(self.broken_calls(handle));
         warnings.extend(find_new_demands(before, after));
+        let known = find_rewritten_emergency_numbers(before);
+        warnings.extend(find_rewritten_emergency_numbers(after).difference(&known).cloned());
         warnings.extend(self.outages());
         warnings.extend(self.lost_caller_ids());
         if !self.is_scheduled {

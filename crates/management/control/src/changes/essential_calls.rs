@@ -2,7 +2,7 @@
 
 mod trunks;
 
-pub(crate) use trunks::{check_gateways, find_new_demands};
+pub(crate) use trunks::{check_gateways, find_new_demands, find_rewritten_emergency_numbers};
 
 use api::{Finding, Severity};
 use call::dry_run::{DryRun, NodeSetup};
@@ -87,6 +87,9 @@ pub(crate) fn findings(calls: &[DefectiveEssentialCall]) -> Vec<Finding> {
             ),
             EssentialCallDefect::NoFailover(trunk) => {
                 (format!("will fail while trunk {trunk} is down"), "give them a second trunk")
+            }
+            EssentialCallDefect::OutOfService => {
+                ("go to trunks that are out of service".to_owned(), "give them a trunk that is in service")
             }
             EssentialCallDefect::Unlisted(country) => (
                 format!("have no emergency route in {country}"),

@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 
 /// For how long a customer's last rejected request is reported, in milliseconds.
 const REJECTION_MAX_AGE_MS: u64 = 600_000;
+/// The rejected requests from which a source is reported. A mistyped password is no finding.
+const MIN_REPORTED_REJECTIONS: u64 = 5;
 
 /// The finding of an open fraud incident.
 pub(crate) fn check_incident(incident: &api::Incident) -> Finding {
@@ -62,10 +64,11 @@ pub(crate) fn check_rejections(rejections: &[api::RejectedSource], now: Wall) ->
             (None, None) => continue,
         };
         let is_recent = api::parse_time(&source.last).unwrap_or_default().0 + REJECTION_MAX_AGE_MS >= now.0;
-        if is_recent && reported.insert(name) {
+        if is_recent && source.count >= MIN_REPORTED_REJECTIONS && reported.insert(name) {
             let requests = counted(source.count, "request");
             let evidence = format!("{requests} from {}: {}", source.address, source.reason.replace('_', " "));
-            let fix = "confirm the address and password with the customer; `tandem rejections` lists the requests";
+            let fix =
+                "confirm the address, password and tech prefix with the peer; `tandem rejections` lists the requests";
             let finding = Warning.finding("authentication", format!("{name} fails to authenticate"), fix);
             let finding = finding.about(subject_type, name).with_evidence(evidence).with_start(&source.first);
             findings.push(finding.with_alert("CustomerCannotAuthenticate"));

@@ -39,7 +39,12 @@ pub fn check_trunk(view: &View, trunk: &api::Trunk, now: Wall) -> Vec<Finding> {
             declare(Warning, &format!("has lost {}", counted(down.len() as u64, "gateway")), fix)
                 .with_alert("GatewayDown")
         };
-        findings.push(finding.with_evidence(format!("gateway {} {why}", first.address)));
+        let mut evidence = format!("gateway {} {why}", first.address);
+        let mut emergency_entries = view.tables().screens().values().flat_map(|screen| &screen.emergency);
+        if emergency_entries.any(|entry| entry.trunks.iter().any(|listed| **listed == *trunk.name)) {
+            evidence += "; the trunk carries emergency calls";
+        }
+        findings.push(finding.with_evidence(evidence));
     }
     if trunk.registered == Some(false) {
         let why = trunk.nodes.iter().find_map(|share| share.why.as_deref()).unwrap_or("no response yet");

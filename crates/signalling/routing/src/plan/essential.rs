@@ -43,6 +43,8 @@ pub enum EssentialCallDefect {
     FormatRefused(Name, String),
     /// It fails while this trunk is down, although the plan has another carrier.
     NoFailover(Name),
+    /// An emergency call has only trunks that are out of service. It is sent to them.
+    OutOfService,
     /// No `[[screen.emergency]]` serves the caller's country with this number.
     Unlisted(Country),
     /// It works, but the stored number has a trunk prefix after its country code.
@@ -279,6 +281,12 @@ impl<'v> EssentialCallChecker<'v> {
             |trunk: &Arc<Trunk>| !trunk.is_disabled(self.at) && !self.view.is_suspended(trunk.account.as_ref());
         let mut usable = planned.attempts.iter().filter(|it| it.target.trunk().is_none_or(is_usable));
         let Some(first) = usable.next() else {
+            // An emergency call is sent to such trunks all the same.
+            if planned.emergency && !planned.attempts.is_empty() {
+                return Some(
+                    place(planned).map_or_else(EssentialCallDefect::Fails, |()| EssentialCallDefect::OutOfService),
+                );
+            }
             return Some(EssentialCallDefect::Fails("their trunks are out of service".to_owned()));
         };
         if let Err(why) = place(planned) {
