@@ -11,4 +11,5 @@ pub(crate) mod lookups;
 pub(crate) mod overload;
 pub(crate) mod phones;
 pub(crate) mod presence;
+pub(crate) mod sold_limits;
 pub(crate) mod traces;

@@ -22,6 +22,7 @@ const BOXED_FIELDS: &[&str] = &[
     "CheckpointExtension.signed",
     "CheckpointExtension.other_signed",
     "CheckpointExtension.onward",
+    "CheckpointExtension.pools",
     "CheckpointExtension.siprec",
     "CheckpointExtension.transfer",
     "CheckpointExtension.actions",

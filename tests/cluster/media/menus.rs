@@ -133,7 +133,7 @@ fn a_call_takes_one_channel_of_the_account_from_the_menu_to_the_phone() {
         [13, 14, 15].map(|host| Handset::bind(&lab, host, PORT, HandsetOptions::new(Pcma, tone_of(host))));
     assert_eq!(first.call(&node.sip(), MENU), 200, "{}", node.log());
     first.wait_tone(MAIN_HZ);
-    assert_eq!(second.call(&node.sip(), MENU), 503);
+    assert_eq!(second.call(&node.sip(), MENU), 486);
     first.press("142", &[Dtmf::Events]);
     second_member_answers((&first, 13), &members, 1);
     node.wait_cdrs(2);

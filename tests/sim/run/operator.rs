@@ -126,6 +126,7 @@ impl Run<'_> {
         }
         pieces.try_send(None).expect("there is room");
         let import = Import {
+            overwrite: false,
             what: ImportTarget::Table(schema::Kind::Route, Default::default()),
             file: "routes.csv".to_owned(),
             sheet: None,

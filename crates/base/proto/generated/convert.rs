@@ -124,7 +124,7 @@ macro_rules! convert {
 ($type:ty, ProposeRows) => { $crate::convert_fields!($type, ProposeRows, put delete by expect rebase); };
 ($type:ty, ImportRebase) => { $crate::convert_fields!($type, ImportRebase, depends_on sources permits); };
 ($type:ty, ApplyDocument) => { $crate::convert_fields!($type, ApplyDocument, document prune by expect); };
-($type:ty, SourceDocument) => { $crate::convert_fields!($type, SourceDocument, rows fields tables decks_kept); };
+($type:ty, SourceDocument) => { $crate::convert_fields!($type, SourceDocument, rows fields tables decks_kept overwrites); };
 ($type:ty, SourceRow) => { $crate::convert_fields!($type, SourceRow, row file line); };
 ($type:ty, SourceFields) => { $crate::convert_fields!($type, SourceFields, key fields); };
 ($type:ty, SourceField) => { $crate::convert_fields!($type, SourceField, name line); };

@@ -2180,6 +2180,9 @@ pub struct SourceDocument {
     /// The decks that are listed without rates, and keep those they have.
     #[prost(string, repeated, tag = "4")]
     pub decks_kept: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The files replace the keys that customers and operators have set. Since protocol 26.
+    #[prost(bool, tag = "5")]
+    pub overwrites: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SourceRow {

@@ -31,7 +31,7 @@ pub enum Change {
     },
     /// The payments from another cluster's backup.
     Restore(Vec<Payment>),
-    /// The monthly fees that are due. Since inter-node protocol 10.
+    /// The fees that are due. Since inter-node protocol 10.
     Renew(Vec<FeeRenewal>),
     /// The fees and bundles from another cluster's backup. Since inter-node protocol 10.
     RestorePlans {

@@ -19,6 +19,7 @@ pub mod member;
 mod money;
 mod request;
 mod terms;
+mod undue;
 
 pub use book::{AccountBook, SettledNodeRuns};
 pub use books::{AccountBooks, BalanceChanges, BalanceOperation};
@@ -28,6 +29,7 @@ pub use member::{CreditRefusal, CreditWaitTicket, NodeCredit, Reservation, Reser
 pub use money::Money;
 pub use request::{BalanceAndDailyAmounts, CreditRequest, CreditStanding, NodeRun};
 pub use terms::{CreditTerms, LimitScope, book_of, daily_name};
+pub(crate) use undue::UndueFees;
 
 use std::time::Duration;
 

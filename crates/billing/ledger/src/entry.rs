@@ -27,16 +27,19 @@ pub struct LedgerEntry {
 pub enum EntryKind {
     /// A payment or a correction.
     Payment(Payment),
-    /// A monthly fee or its refund, from the entry's day to the end of that month.
+    /// A fee or its refund, from the entry's day to the end of that month, or of `year`.
     Fee {
         /// The fee's name.
         name: Name,
         /// What is counted.
         per: FeeUnit,
-        /// The price per unit and whole month.
+        /// The price per unit and whole period.
         price: Money,
         /// The number of units; negative in a refund.
         quantity: i64,
+        /// The whole period of a yearly fee. Since inter-node protocol 26.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        year: Option<std::ops::Range<Day>>,
     },
     /// The credit for one day's calls within a bundle. It is rewritten as
     /// CDRs of its day, or late ones of earlier days of its month, are posted.

@@ -1,20 +1,25 @@
-//! Monthly fees, charged in advance.
+//! Monthly and yearly fees, charged in advance.
 //!
-//! For each account the ledger stores the fee lines that are paid, and for which month. The Raft leader submits the
-//! lines that the tables call for, and the ledger posts the difference. Submitting the same lines again therefore posts
+//! For each account the ledger stores the fee lines that are paid, and until when. The Raft leader submits the lines
+//! that the tables call for, and the ledger posts the difference. Submitting the same lines again therefore posts
 //! nothing, whichever node does it.
 
+mod posted;
+
+pub(crate) use posted::PostedFees;
+
 use crate::Ledger;
-use crate::credit::{Calendar, Day, Money};
+use crate::credit::{Calendar, Day, Money, UndueFees};
 use crate::entry::{EntryKind, LedgerEntry, share};
 use primitives::clock::Wall;
 use schema::tables::IndexTerm;
-use schema::{Account, Fee, FeeUnit, Name, Tables};
+use schema::{Account, Fee, FeePeriod, FeeUnit, Name, Tables};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The most missed months that one [`FeeRenewal`] posts. The next one continues.
-const MAX_FEE_CATCH_UP_MONTHS: usize = 12;
+/// The days on which fees are charged that [`Ledger::upcoming_fees`] looks ahead: a year of months, an anniversary and
+/// a few price changes.
+const UPCOMING_FEE_DAYS: usize = 16;
 
 /// One fee of an account with its number of units.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -23,38 +28,100 @@ pub struct FeeLine {
     pub name: Name,
     /// What is counted.
     pub per: FeeUnit,
-    /// The price per unit and month.
+    /// The price per unit and period, before the first of `price_changes`.
     pub price: Money,
     /// The number of units, above zero.
     pub quantity: u32,
+    /// The period. Since inter-node protocol 26.
+    #[serde(default = "monthly", skip_serializing_if = "FeePeriod::is_month")]
+    pub every: FeePeriod,
+    /// Other prices, each with its first day, in order. Since inter-node protocol 26.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub price_changes: Vec<(Day, Money)>,
 }
 
-/// What an account is charged per month.
+const fn monthly() -> FeePeriod {
+    FeePeriod::Month
+}
+
+impl FeeLine {
+    fn of(tables: &Tables, account: &Account, fee: &Fee) -> Self {
+        let mut price_changes = Vec::new();
+        for change in &fee.price_changes {
+            if let Some(day) = Day::parse(&change.from) {
+                price_changes.push((day, Money::of_charge(change.amount)));
+            }
+        }
+        price_changes.sort();
+        Self {
+            name: fee.name.clone(),
+            per: fee.per,
+            price: Money::of_charge(fee.amount),
+            quantity: fee_units(tables, account, fee),
+            every: fee.every,
+            price_changes,
+        }
+    }
+
+    /// The price per unit and period on a day.
+    #[must_use]
+    pub fn price_on(&self, day: Day) -> Money {
+        let last_change = self.price_changes.iter().rfind(|(from, _)| *from <= day);
+        last_change.map_or(self.price, |(_, price)| *price)
+    }
+}
+
+/// What an account is charged regularly.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Subscription {
     /// The account's time zone, which is still needed for the refund after the account is deleted.
     pub timezone: Option<Name>,
     /// The fees, sorted by name.
     pub lines: Vec<FeeLine>,
+    /// For how many days after the end of its month a fee stays out of the credit limit; `None` if it counts at once.
+    /// Since inter-node protocol 26.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub due_days: Option<u32>,
 }
 
 impl Subscription {
-    fn of(tables: &Tables, account: &Account) -> Self {
-        let line = |fee: &Fee| FeeLine {
-            name: fee.name.clone(),
-            per: fee.per,
-            price: Money::of_charge(fee.amount),
-            quantity: fee_units(tables, account, fee),
-        };
-        let mut lines: Vec<FeeLine> = account.fees.iter().map(line).filter(|line| line.quantity > 0).collect();
+    /// The fees that the tables call for.
+    #[must_use]
+    pub fn of(tables: &Tables, account: &Account) -> Self {
+        let mut lines: Vec<FeeLine> = account.fees.iter().map(|fee| FeeLine::of(tables, account, fee)).collect();
+        lines.retain(|line| line.quantity > 0);
         lines.sort_by(|a, b| a.name.cmp(&b.name));
-        Self { timezone: account.timezone.clone(), lines }
+        let due_days = account.defers_fees().then(|| account.due_days());
+        Self { timezone: account.timezone.clone(), lines, due_days }
     }
 
-    /// The price of a whole month.
+    /// What the fees of one kind cost for a whole period, at the prices of `day`.
     #[must_use]
-    pub fn per_month(&self) -> Money {
-        self.lines.iter().map(|line| share(line.price, line.quantity.into(), 1)).sum()
+    pub fn total(&self, every: FeePeriod, day: Day) -> Money {
+        let lines = self.lines.iter().filter(|line| line.every == every);
+        lines.map(|line| share(line.price_on(day), line.quantity.into(), 1)).sum()
+    }
+
+    /// What all fees cost in an average month, at the prices of `day`.
+    #[must_use]
+    pub fn average_per_month(&self, day: Day) -> Money {
+        self.total(FeePeriod::Month, day) + share(self.total(FeePeriod::Year, day), 1, 12)
+    }
+
+    /// Adds the fees among `entries` to those that are not yet due, or ends the deferral if the account has none.
+    pub(crate) fn defer<'e>(&self, entries: impl Iterator<Item = &'e LedgerEntry>, undue: &mut UndueFees) {
+        if self.due_days.is_none() {
+            *undue = UndueFees::default();
+            return;
+        }
+        for entry in entries.filter(|entry| matches!(entry.item, EntryKind::Fee { .. })) {
+            undue.add(self.due_day(entry.day), Money::ZERO - entry.amount);
+        }
+    }
+
+    /// The day from which a fee that is charged on `day` counts against the account's credit.
+    fn due_day(&self, day: Day) -> Day {
+        self.due_days.map_or(day, |days| Day(day.month().end.0.saturating_add_unsigned(days)))
     }
 }
 
@@ -66,6 +133,7 @@ pub fn fee_units(tables: &Tables, account: &Account, fee: &Fee) -> u32 {
         FeeUnit::Account => 1,
         FeeUnit::Channel if account.channels > 0 => account.channels,
         FeeUnit::Channel => tables.trunks().find(owned).fold(0, |sum: u32, trunk| sum.saturating_add(trunk.channels)),
+        FeeUnit::Line => u32::try_from(tables.users().find(owned).count()).unwrap_or(u32::MAX),
         FeeUnit::Number => {
             let numbers = tables.numbers().find(owned).filter(|row| fee.counts(row));
             u32::try_from(numbers.count()).unwrap_or(u32::MAX)
@@ -106,128 +174,61 @@ pub struct FeeRenewal {
     pub subscription: Subscription,
 }
 
-/// The fees that an account has been charged.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct PostedFees {
-    /// What is paid until the end of `month`.
-    subscription: Subscription,
-    /// The first day of the last month that was charged.
-    month: Day,
-    /// The newest revision of the tables that was applied.
-    revision: u64,
-    /// The number of entries so far.
-    count: u64,
-    /// Their sum.
-    total: Money,
-    /// The time and day of the last renewal.
-    last: (u64, Day),
-}
-
-impl PostedFees {
-    fn is_due(&self, wanted: &Subscription, day: Day) -> bool {
-        let lines = &self.subscription.lines;
-        *lines != wanted.lines
-            || !lines.is_empty() && (day >= self.month.month().end || self.subscription.timezone != wanted.timezone)
-    }
-
-    /// Applies a renewal and returns the entries to post.
-    pub(crate) fn renew(&mut self, renewal: &FeeRenewal) -> Vec<LedgerEntry> {
-        let mut entries = Vec::new();
-        // A delayed request, or one from a leader that lagged behind, would undo a newer change.
-        if renewal.revision < self.revision {
-            return entries;
-        }
-        (self.revision, self.last) = (renewal.revision, (renewal.at, renewal.day));
-        let paid = self.subscription.lines.clone();
-        if paid.is_empty() {
-            self.month = renewal.day.month().start;
-        }
-        // The tables cannot change while the cluster is down, so missed months are charged as the last one was.
-        for _ in 0..MAX_FEE_CATCH_UP_MONTHS {
-            let next = self.month.month().end;
-            if renewal.day < next {
-                break;
-            }
-            self.month = next;
-            entries.extend(paid.iter().map(|line| self.entry(renewal, next, line, line.quantity.into())));
-        }
-        if renewal.day >= self.month.month().end {
-            return entries;
-        }
-        // After a step back of the clock or the time zone, the month that is paid has not begun yet.
-        let day = renewal.day.max(self.month);
-        entries.extend(self.change(renewal, day, &paid, &renewal.subscription.lines));
-        self.subscription = renewal.subscription.clone();
-        entries
-    }
-
-    /// Continues from another cluster's backup, and returns the entry that cancels the fees posted so far, if any.
-    pub(crate) fn replace_by(&mut self, backup: &Self, account: &Name) -> Vec<LedgerEntry> {
-        // The other cluster's revisions mean nothing here.
-        let Self { total, last: (at, day), .. } = std::mem::replace(self, Self { revision: 0, ..backup.clone() });
-        let reason = "fees that the restored backup replaces".to_owned();
-        let (id, amount) = (format!("fee-{at}-cancelled"), Money::ZERO - total);
-        let entry = LedgerEntry {
-            account: account.clone(),
-            day,
-            id,
-            at: Some(at),
-            amount,
-            item: EntryKind::Adjustment { reason },
-        };
-        if total == Money::ZERO { Vec::new() } else { vec![entry] }
-    }
-
-    /// The entries that replace the lines `from` by `to` for the rest of the month.
-    fn change(&mut self, renewal: &FeeRenewal, day: Day, from: &[FeeLine], to: &[FeeLine]) -> Vec<LedgerEntry> {
-        let units = |lines: &[FeeLine], like: &FeeLine| {
-            let same =
-                lines.iter().find(|line| (&line.name, line.per, line.price) == (&like.name, like.per, like.price));
-            same.map_or(0, |line| i64::from(line.quantity))
-        };
-        let lines = from.iter().chain(to.iter().filter(|line| units(from, line) == 0));
-        let changes = lines.map(|line| (line, units(to, line) - units(from, line))).filter(|(_, more)| *more != 0);
-        changes.map(|(line, more)| self.entry(renewal, day, line, more)).collect()
-    }
-
-    /// The entry for `quantity` units from `day` to the end of its month.
-    fn entry(&mut self, renewal: &FeeRenewal, day: Day, line: &FeeLine, quantity: i64) -> LedgerEntry {
-        self.count += 1;
-        let month = day.month();
-        let (days, of) = (month.end.0 - day.0, month.end.0 - month.start.0);
-        let amount = share(line.price, -i128::from(quantity) * i128::from(days), of.into());
-        self.total += amount;
-        LedgerEntry {
-            account: renewal.account.clone(),
-            day,
-            id: format!("fee-{}-{:06}", renewal.at, self.count),
-            at: Some(renewal.at),
-            amount,
-            item: EntryKind::Fee { name: line.name.clone(), per: line.per, price: line.price, quantity },
-        }
-    }
-}
-
 impl Ledger {
-    /// The renewals that are due at `now`: for accounts whose month has ended, or whose fees or units have changed.
+    /// The renewals that are due at `now`: for accounts whose paid period or price has ended, whose fees or units
+    /// have changed, or whose deferred fees have fallen due.
     pub fn renewals<'a>(&'a self, wanted: &'a Subscriptions, now: Wall) -> impl Iterator<Item = FeeRenewal> + 'a {
         let mut days = BTreeMap::<Option<Name>, Day>::new();
         let ended = self.plans.iter().filter(move |(account, _)| !wanted.accounts.contains_key(*account));
         let ended = ended.map(|(account, plan)| {
-            (account, Subscription { timezone: plan.fees.subscription.timezone.clone(), lines: Vec::new() })
+            let Subscription { timezone, due_days, .. } = &plan.fees.subscription;
+            (account, Subscription { timezone: timezone.clone(), lines: Vec::new(), due_days: *due_days })
         });
         let current = wanted.accounts.iter().map(|(account, subscription)| (account, subscription.clone()));
         current.chain(ended).filter_map(move |(account, subscription)| {
             let zone = &subscription.timezone;
             let day = *days.entry(zone.clone()).or_insert_with(|| Calendar::of(zone.as_deref()).day(now));
             let is_due = match self.plans.get(account) {
-                Some(plan) => plan.fees.revision <= wanted.revision && plan.fees.is_due(&subscription, day),
+                Some(plan) if plan.fees.revision > wanted.revision => false,
+                Some(plan) => {
+                    let has_due_fees = self.books.book(account).is_some_and(|book| book.undue.has_due(day));
+                    has_due_fees || plan.fees.needs_renewal(&subscription, day)
+                }
                 None => !subscription.lines.is_empty(),
             };
             let (account, revision) = (account.clone(), wanted.revision);
             is_due.then_some(FeeRenewal { account, revision, at: now.0, day, subscription })
         })
+    }
+
+    /// The days on which fees will reduce an account's credit, in order, with their sums. They span about a year.
+    #[must_use]
+    pub fn upcoming_fees(&self, account: &str) -> Vec<(Day, Money)> {
+        let Some(plan) = self.plans.get(account) else { return Vec::new() };
+        let mut by_day = BTreeMap::<Day, Money>::new();
+        if let Some(book) = self.books.book(account) {
+            by_day.extend(book.undue.by_due_day());
+        }
+        let mut fees = plan.fees.clone();
+        for _ in 0..UPCOMING_FEE_DAYS {
+            let Some(day) = fees.next_charge_day() else { break };
+            let charged: Money = fees.advance_to(day).iter().map(posted::FeeCharge::amount).sum();
+            *by_day.entry(fees.subscription.due_day(day)).or_default() += charged;
+        }
+        by_day.into_iter().filter(|(_, amount)| *amount != Money::ZERO).collect()
+    }
+
+    /// What would be charged at once if an account got `subscription` on `day`. A refund is negative.
+    #[must_use]
+    pub fn cost_of_change(&self, account: &str, subscription: &Subscription, day: Day) -> Money {
+        let mut fees = self.plans.get(account).map(|plan| plan.fees.clone()).unwrap_or_default();
+        fees.list_charges(subscription, day).iter().map(posted::FeeCharge::amount).sum()
+    }
+
+    /// The accounts that have ever been charged a fee.
+    #[must_use]
+    pub fn fee_payers(&self) -> Vec<Name> {
+        self.plans.iter().filter(|(_, plan)| plan.fees.count > 0).map(|(name, _)| name.clone()).collect()
     }
 
     /// The fees that an account is currently charged; `None` if it has none.

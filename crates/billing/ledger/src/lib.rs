@@ -234,6 +234,7 @@ impl Ledger {
             return ChangeOutcome::NoAccount;
         }
         self.enter_payment(payment, around, changed);
+        self.books.change(account, |book, _| book.remove_paid_fees());
         ChangeOutcome::Done
     }
 

@@ -1,7 +1,7 @@
 //! An account's posted fees and bundle usage: applying changes to them, and moving them to another cluster.
 
 use crate::bundles::{BundleMeters, BundleUsage};
-use crate::credit::Money;
+use crate::credit::{Money, UndueFees};
 use crate::entry::{EntryKind, LedgerEntry};
 use crate::fees::{FeeRenewal, PostedFees};
 use crate::{ApplyContext, Ledger, StorageKey, StorageWrites};
@@ -35,8 +35,25 @@ pub struct FeeAndBundleBackup {
 
 impl Ledger {
     pub(crate) fn renew(&mut self, renewal: &FeeRenewal, around: ApplyContext<'_>, writes: &mut StorageWrites) {
-        let entries = self.plans.entry(renewal.account.clone()).or_default().fees.renew(renewal);
-        self.post(&renewal.account, (total(&entries), entries), around, writes);
+        let account = &renewal.account;
+        let fees = &mut self.plans.entry(account.clone()).or_default().fees;
+        // A delayed request, or one from a leader that lagged behind, would undo a newer change.
+        if renewal.revision < fees.revision {
+            return;
+        }
+        let entries = fees.renew(renewal);
+        let first_entry = writes.entries.len();
+        self.post(account, (total(&entries), entries), around, writes);
+
+        let has_undue_fees = self.books.book(account).is_some_and(|book| !book.undue.is_empty());
+        if has_undue_fees || renewal.subscription.due_days.is_some() {
+            self.books.change(account, |book, _| {
+                renewal.subscription.defer(writes.entries[first_entry..].iter(), &mut book.undue);
+                book.undue.remove_due(renewal.day);
+                book.remove_paid_fees();
+            });
+            writes.keys.insert(StorageKey::Book(account.clone()));
+        }
     }
 
     pub(crate) fn use_bundle(&mut self, usage: &BundleUsage, around: ApplyContext<'_>, writes: &mut StorageWrites) {
@@ -124,6 +141,14 @@ impl Ledger {
         }
         entries.extend(backup.entries.iter().cloned());
         self.post(account, (amount, entries), around, writes);
+        if backup.plan.fees.subscription.due_days.is_some() {
+            // The next renewal removes the fees that are due or paid.
+            self.books.change(account, |book, _| {
+                book.undue = UndueFees::default();
+                backup.plan.fees.subscription.defer(backup.entries.iter().rev(), &mut book.undue);
+            });
+            writes.keys.insert(StorageKey::Book(account.clone()));
+        }
         own.usage(account).iter().for_each(|usage| self.use_bundle(usage, around, writes));
     }
 }

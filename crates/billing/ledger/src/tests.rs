@@ -45,8 +45,7 @@ impl World {
     /// Applies a document.
     fn rows(&mut self, text: &str) {
         let document = Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
-        let put = document.rows().cloned().collect();
-        self.tables.apply(&schema::Change { put, delete: Vec::new() }).expect("it is valid");
+        self.tables = self.tables.with_document(&document, schema::ApplyScope::Merge).expect("it is valid").0;
     }
 
     fn make(&mut self, change: &Change) -> ChangeOutcome {

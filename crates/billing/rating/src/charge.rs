@@ -1,7 +1,8 @@
 //! One party's charge for a call leg.
 
 use crate::Tariff;
-use schema::{Bundle, Name, Prefix};
+use rust_decimal::Decimal;
+use schema::{Account, Bundle, DestinationName, Name, Prefix, Rounding, ShortCalls};
 use std::sync::Arc;
 
 /// Why a party is charged or paid.
@@ -17,10 +18,13 @@ pub enum ChargeRole {
     Called,
     /// The party is the carrier that delivered the call to our DID, and is paid for that.
     IngressVendor,
+    /// The call is above the party's paid channels, and costs its `burst_price` besides any other charge.
+    Burst,
 }
 
 impl ChargeRole {
-    const ALL: [Self; 5] = [Self::Caller, Self::Forwarder, Self::Vendor, Self::Called, Self::IngressVendor];
+    const ALL: [Self; 6] =
+        [Self::Caller, Self::Forwarder, Self::Vendor, Self::Called, Self::IngressVendor, Self::Burst];
 
     /// The name in CDRs, checkpoints and the API. Released names never change.
     #[must_use]
@@ -31,6 +35,7 @@ impl ChargeRole {
             Self::Vendor => "vendor",
             Self::Called => "called",
             Self::IngressVendor => "ingress_vendor",
+            Self::Burst => "burst",
         }
     }
 
@@ -44,7 +49,7 @@ impl ChargeRole {
     #[must_use]
     pub const fn pays(self) -> bool {
         match self {
-            Self::Caller | Self::Forwarder | Self::Called => true,
+            Self::Caller | Self::Forwarder | Self::Called | Self::Burst => true,
             Self::Vendor | Self::IngressVendor => false,
         }
     }
@@ -52,7 +57,7 @@ impl ChargeRole {
     /// Whether the account pays for a call that it placed or forwarded.
     #[must_use]
     pub const fn pays_outbound(self) -> bool {
-        self.pays() && !self.is_inbound()
+        matches!(self, Self::Caller | Self::Forwarder)
     }
 
     /// Whether the charge is for the way from the caller to our DID, and so does not depend on who answers.
@@ -75,6 +80,30 @@ pub struct Charge {
     pub deck: Name,
     /// The matched rate.
     pub tariff: Tariff,
+}
+
+impl Charge {
+    /// The charge for a call above an account's paid channels, by the second; `None` if that is free.
+    #[must_use]
+    pub fn of_burst(account: &Account) -> Option<Self> {
+        let tariff = Tariff {
+            prefix: Prefix::EMPTY,
+            destination: DestinationName::named("Bursting"),
+            currency: account.currency,
+            rate: account.limits.burst_price.filter(|price| !price.is_zero())?,
+            connect_fee: Decimal::ZERO,
+            initial: 1,
+            next: 1,
+            first_rate: None,
+            rounding: Rounding::default(),
+            origin_class: None,
+            earlier_ms: 0,
+            short_calls: ShortCalls::default(),
+            basis: None,
+        };
+        let (number, deck) = (Arc::default(), Name::default());
+        Some(Self { role: ChargeRole::Burst, account: account.name.clone(), number, deck, tariff })
+    }
 }
 
 /// The first bundle that covers a charge. If the charge was rated for another number, such as the LRN of a ported one,

@@ -3,6 +3,7 @@
 mod bundles;
 mod calls;
 pub mod channels;
+mod fees;
 mod figures;
 pub mod incoming;
 mod range;
@@ -12,6 +13,7 @@ mod report;
 mod tests;
 
 pub use bundles::BundleCredit;
+pub use fees::FeeRevenue;
 pub use figures::{TrafficFigures, TrafficSide};
 pub use range::{TimeRange, TimeRangeInput};
 pub use report::{Kind, MAX_ROWS, Report, Request, Row};

@@ -1,6 +1,7 @@
 //! Builds a report's rows, each with the search that lists its CDRs.
 
 use crate::bundles::{BundleCredit, refunds};
+use crate::fees::{FeeRevenue, group_fees};
 use crate::figures::{TrafficFigures, TrafficSide};
 use crate::range::{TimeRange, TimeRangeInput};
 use cdr::{Dimension, Error, Filter, GroupKey, GroupTotals, Measures, OutcomeFilter, Period, Store, TotalsQuery};
@@ -51,6 +52,8 @@ pub struct Request {
     pub customer_trunks: Option<BTreeSet<String>>,
     /// The credits to deduct from the revenue.
     pub bundle_credits: Vec<BundleCredit>,
+    /// The fees to add to the revenue.
+    pub fees: Vec<FeeRevenue>,
     /// The groups that have a row in every period up to now, even without calls.
     pub always_listed: Vec<GroupKey>,
 }
@@ -154,8 +157,10 @@ impl Request {
         let mut groups = MeasuresByGroup::new();
         let is_in_zone = |account: &str| self.account_zones.get(account).unwrap_or(&self.timezone) == zone;
         let refunds = refunds(store, &query, self.bundle_credits.iter().filter(|credit| is_in_zone(&credit.account)))?;
+        let fees = group_fees(&query, self.fees.iter().filter(|fee| is_in_zone(&fee.account)))?;
+        let of_ledger = refunds.into_iter().chain(fees).map(|group| (None, group));
         for (sip_code, GroupTotals { start, mut key, measures }) in
-            self.totals(store, &query, range)?.into_iter().chain(refunds.into_iter().map(|group| (None, group)))
+            self.totals(store, &query, range)?.into_iter().chain(of_ledger)
         {
             if !is_in_zone(&key.payer) {
                 continue;

@@ -139,3 +139,21 @@ fn times_are_local_unless_they_have_an_offset() {
     assert_eq!(hours(None, Some("1970-02")), Some((719, 743)));
     assert_eq!((hours(Some("yesterday"), None), hours(Some("1970-01-05"), None)), (None, None));
 }
+
+#[test]
+fn fees_are_revenue_of_their_account_and_of_no_destination() {
+    let fee = |account: &str, at: u64| crate::FeeRevenue {
+        account: account.to_owned(),
+        at: Wall(at),
+        amount: Amount(300_000_000),
+        currency: "EUR".to_owned(),
+    };
+    // Midnight in Berlin on 1 October and on 1 November.
+    let (october, november) = (1_790_805_600_000, 1_793_487_600_000);
+    let fees = vec![fee("acme", october), fee("acme", november), fee("idle", october)];
+    let by_account = Request { fees, ..request(Kind::Profit, &[Dimension::Payer], None) };
+    let revenues = |request: &Request| Vec::from_iter(run(request).rows.iter().map(|row| row.figures.sums.revenue.0));
+    assert_eq!(revenues(&by_account), [300_050_000, 300_000_000]);
+    let of_destination = Request { only: vec![(Dimension::Destination, "UK".to_owned())], ..by_account };
+    assert_eq!(revenues(&of_destination), [40_000]);
+}

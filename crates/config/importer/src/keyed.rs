@@ -5,6 +5,7 @@ use schema::CowMap;
 use schema::change::Change;
 use schema::digits::E164;
 use schema::error::{Error, SourceLine};
+use schema::resource::ChangeKeeper;
 use schema::row::{Row, RowKey};
 use schema::tables::Tables;
 use schema::{Name, Number, User};
@@ -23,6 +24,9 @@ pub(super) trait KeyedRow: PartialEq + Sized {
 
     fn row(row: Arc<Self>) -> Row;
 
+    /// The inverse of [`Self::row`]; `None` for a row of another table.
+    fn of_row(row: Row) -> Option<Arc<Self>>;
+
     fn row_key(key: Self::Key) -> RowKey;
 
     /// Extracts this row type's key from a `RowKey`; `None` if it is the key of another table.
@@ -38,6 +42,10 @@ impl KeyedRow for Number {
 
     fn row(row: Arc<Self>) -> Row {
         Row::Number(row)
+    }
+
+    fn of_row(row: Row) -> Option<Arc<Self>> {
+        if let Row::Number(row) = row { Some(row) } else { None }
     }
 
     fn row_key(key: E164) -> RowKey {
@@ -58,6 +66,10 @@ impl KeyedRow for User {
 
     fn row(row: Arc<Self>) -> Row {
         Row::User(row)
+    }
+
+    fn of_row(row: Row) -> Option<Arc<Self>> {
+        if let Row::User(row) = row { Some(row) } else { None }
     }
 
     fn row_key(key: Name) -> RowKey {
@@ -89,6 +101,24 @@ impl<T: KeyedRow> RowsByKey<T> {
     /// The table's rows that are deleted because the list does not have them.
     fn gone<'t>(&'t self, tables: &'t Tables) -> impl Iterator<Item = &'t T::Key> {
         T::there(tables).keys().filter(|key| self.replace && !self.rows.contains_key(*key))
+    }
+
+    /// See [`crate::ImportList::keep_changes`].
+    pub(super) fn keep_changes(&mut self, tables: &Tables, keeper: &mut ChangeKeeper<'_>) -> Result<(), Error> {
+        let unlisted: Vec<T::Key> = self.gone(tables).cloned().collect();
+        self.rows.retain(|_, row| !keeper.keeps_deleted(&T::row(Arc::clone(row))));
+        for row in self.rows.values_mut() {
+            if let Some(merged) = T::of_row(keeper.merge_imported(&T::row(Arc::clone(row)))?) {
+                *row = merged;
+            }
+        }
+        for key in unlisted {
+            let Some(stored) = T::there(tables).get(&key) else { continue };
+            if keeper.keeps_unlisted(&T::row(Arc::clone(stored))) {
+                self.rows.insert(key, Arc::clone(stored));
+            }
+        }
+        Ok(())
     }
 
     /// Counts the rows that the import would add, change, remove or leave unchanged.

@@ -5,6 +5,7 @@ use schema::Name;
 use schema::change::Change;
 use schema::digits::Prefix;
 use schema::error::Error;
+use schema::resource::ChangeKeeper;
 use schema::row::Row;
 use schema::sorted_array::{SortedArray, SortedEntry};
 use schema::tables::Tables;
@@ -28,6 +29,14 @@ pub trait ImportList {
     /// Copies the values of columns that the file lacks from the existing rows, so that the import leaves those values
     /// unchanged.
     fn complete(&mut self, _tables: &Tables) {}
+
+    /// Keeps what customers and operators have changed in the existing rows, as far as `keeper` says so.
+    ///
+    /// # Errors
+    /// A kept key contradicts the file.
+    fn keep_changes(&mut self, _tables: &Tables, _keeper: &mut ChangeKeeper<'_>) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// The deck whose rates the list changes, if any.
     fn prices_of(&self) -> Option<&Name> {

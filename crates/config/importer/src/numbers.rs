@@ -13,6 +13,7 @@ use schema::change::Change;
 use schema::country::Country;
 use schema::digits::E164;
 use schema::error::Error;
+use schema::resource::ChangeKeeper;
 use schema::row::Row;
 use schema::tables::Tables;
 use schema::{Destination, FallbackDestinations, Name, Number, NumberStatus, is_name};
@@ -132,6 +133,10 @@ impl ImportList for DidList {
         spread(self.numbers().values(), self.numbers().len()).map(sample).collect()
     }
 
+    fn keep_changes(&mut self, tables: &Tables, keeper: &mut ChangeKeeper<'_>) -> Result<(), Error> {
+        self.numbers.keep_changes(tables, keeper)
+    }
+
     fn complete(&mut self, tables: &Tables) {
         self.keep_unavailable(tables);
         for (number, row) in &mut self.numbers.rows {
@@ -159,6 +164,7 @@ impl ImportList for DidList {
             }
             if row.in_service() && row.account == was.account {
                 row.texts_to.clone_from(&was.texts_to);
+                row.channels = was.channels;
             }
             if row.to == was.to && row.account == was.account {
                 row.original_to.clone_from(&was.original_to);
@@ -350,6 +356,8 @@ impl DidFileFormat {
             recording: None,
             original_to: None,
             texts_to: None,
+            channels: None,
+            writers: None,
             open_length: open_length?.unwrap_or(false),
             label: label?.map(Name::from).or_else(|| self.label.clone()),
             status: if self.stock { NumberStatus::Free } else { NumberStatus::Active },

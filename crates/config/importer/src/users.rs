@@ -13,6 +13,7 @@ use schema::DEFAULT_REALM;
 use schema::change::Change;
 use schema::country::Country;
 use schema::error::{Error, SourceLine};
+use schema::resource::ChangeKeeper;
 use schema::row::Row;
 use schema::tables::Tables;
 use schema::{Extension, Name, Srtp, User, check_words, is_domain_user, split_user};
@@ -101,6 +102,10 @@ impl ImportList for UserList {
         if wrong.is_empty() { Ok(()) } else { Err(wrong) }
     }
 
+    fn keep_changes(&mut self, tables: &Tables, keeper: &mut ChangeKeeper<'_>) -> Result<(), Error> {
+        self.users.keep_changes(tables, keeper)
+    }
+
     fn complete(&mut self, tables: &Tables) {
         for (name, user) in &mut self.users.rows {
             let Some(was) = tables.users().get(name) else { continue };
@@ -119,6 +124,7 @@ impl ImportList for UserList {
             user.srtp = was.srtp;
             user.countries.clone_from(&was.countries);
             user.max_rate = was.max_rate;
+            user.line_channels = was.line_channels;
             user.forwarding.clone_from(&was.forwarding);
             user.media.clone_from(&was.media);
             user.location.clone_from(&was.location);
@@ -268,6 +274,8 @@ impl UserFileFormat {
             forwarding: None,
             media: None,
             devices: Vec::new(),
+            line_channels: None,
+            writers: None,
         };
         Ok((user, password.is_some()))
     }

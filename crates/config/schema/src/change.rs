@@ -7,9 +7,7 @@ pub use diff::RowDiff;
 pub(crate) use diff::diff_named;
 
 use crate::document::{ApplyScope, Document};
-use crate::error::Error;
 use crate::row::{Kind, Row, RowKey};
-use crate::rows::{Deck, Webhook};
 use crate::tables::Tables;
 use serde::{Deserialize, Serialize};
 
@@ -39,41 +37,8 @@ impl Change {
 }
 
 impl Tables {
-    /// The change that a document specifies, validated against these tables.
-    ///
-    /// # Errors
-    /// Returns each reason why the resulting tables would be invalid, with the row's file and line in the document.
-    pub fn plan_change(&self, document: &Document, scope: ApplyScope) -> Result<Change, Vec<Error>> {
-        let mut after = self.clone();
-        self.unlisted(document, scope).iter().for_each(|key| after.delete(key));
-        // Keys are in an order that has plans before routes and decks before rates.
-        document.rows().for_each(|row| after.put(self.with_stored_values(row)));
-        after.follow_port_orders(self, true);
-        let faults = after.follow_profiles(self).err().unwrap_or_else(|| after.faults_since(self));
-        if faults.is_empty() {
-            return Ok(self.diff(&after));
-        }
-        Err(faults.into_iter().map(|fault| fault.into_error(Some(document))).collect())
-    }
-
-    /// Returns the row with the stored values that a document usually omits: a webhook's secret, which is never
-    /// exported, and a deck's import profiles, which the importer writes.
-    fn with_stored_values(&self, row: &Row) -> Row {
-        if let Row::Deck(new) = row {
-            let stored = || self.decks().get(&new.name)?.head.import.clone();
-            let import = new.import.clone().or_else(stored).filter(|profiles| !profiles.is_empty());
-            return Row::Deck(Deck { import, ..Deck::clone(new) }.into());
-        }
-        if let Row::Webhook(new) = row
-            && let (None, Some(stored)) = (&new.secret, self.webhooks().get(&new.name))
-        {
-            return Row::Webhook(Webhook { secret: stored.secret.clone(), ..Webhook::clone(new) }.into());
-        }
-        row.clone()
-    }
-
     /// The rows to delete because the document does not list them.
-    fn unlisted(&self, document: &Document, scope: ApplyScope) -> Vec<RowKey> {
+    pub(crate) fn unlisted(&self, document: &Document, scope: ApplyScope) -> Vec<RowKey> {
         let declared = Kind::all().filter(|kind| scope == ApplyScope::Declare && document.names(*kind));
         let rows = declared.flat_map(|kind| self.list((kind, None), None, (None, None)));
         let mut keys: Vec<RowKey> = rows.map(|row| row.key()).collect();

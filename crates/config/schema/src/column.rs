@@ -150,6 +150,16 @@ pub enum CustomerRight {
     ApiKeys,
     /// Manage logins.
     Colleagues,
+    /// Change the account's channels, within a range.
+    Channels,
+    /// Correct emergency addresses.
+    EmergencyAddress,
+    /// Block callers.
+    BlockedCallers,
+    /// Divert all DIDs.
+    Diversion,
+    /// Delete recordings.
+    DeleteRecordings,
 }
 
 /// When a column appears in exported TOML.

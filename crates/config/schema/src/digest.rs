@@ -44,7 +44,8 @@ impl Row {
                 warn_below: account.warn_below.map(|amount| amount.normalize()),
                 max_rate: account.max_rate.map(|rate| rate.normalize()),
                 message_price: account.message_price.map(|price| price.normalize()),
-                fees: account.fees.iter().map(|fee| Fee { amount: fee.amount.normalize(), ..fee.clone() }).collect(),
+                fees: account.fees.iter().map(Fee::normalised).collect(),
+                limits: account.limits.normalised(),
                 fraud: account.fraud.clone().map(|mut fraud| {
                     fraud.limits.iter_mut().for_each(|limit| limit.spend = limit.spend.map(|spend| spend.normalize()));
                     fraud
@@ -59,6 +60,7 @@ impl Row {
                 margin_percent: plan.margin_percent.map(|percent| percent.normalize()),
                 ..PlanHead::clone(plan)
             })),
+            Self::Product(product) => Self::Product(Arc::new(product.normalised())),
             Self::Exchange(row) => Self::Exchange(Exchange { rate: row.rate.normalize(), ..*row }),
             _ => return Cow::Borrowed(self),
         })

@@ -54,6 +54,8 @@ pub enum ApplyScope {
 /// The parsed contents of one or more files.
 #[derive(Clone, Debug, Default)]
 pub struct Document {
+    /// Whether it replaces the keys that customers and operators have set since they were last applied.
+    pub overwrites: bool,
     rows: LocatedRows,
     kinds: BTreeSet<Kind>,
     decks_kept: BTreeSet<Name>,

@@ -11,6 +11,7 @@ pub use catalogue::{Origin, TrunkProfileCatalogueEntry};
 use crate::change::Change;
 use crate::document::json::{self, JsonRowError};
 use crate::error::Error;
+use crate::json_path::{get, is_unset, remove, set_if_absent};
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{Name, Trunk, TrunkProfile, TrunkProfileInheritance};
 use crate::tables::Tables;
@@ -22,24 +23,31 @@ use std::sync::{Arc, LazyLock};
 static TRUNK_PROFILE_KEY_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| TrunkProfile::settings().paths());
 
 impl Tables {
-    /// Extends a change of stored rows, such as an undone revision, so that every trunk agrees with its profile.
+    /// Extends a change of stored rows, such as an undone revision, so that every trunk agrees with its profile, and
+    /// every account with its product.
     ///
     /// # Errors
-    /// A trunk would be invalid with its profile.
-    pub fn with_profiles(&self, change: Change) -> Result<Change, Vec<Error>> {
-        if self.profiles().is_empty() {
+    /// A trunk or account would be invalid with what it inherits.
+    pub fn with_inherited_keys(&self, change: Change) -> Result<Change, Vec<Error>> {
+        if self.profiles().is_empty() && self.products().is_empty() {
             return Ok(change);
         }
         let mut after = self.clone();
         after.apply_unchecked(&change);
-        match after.follow_profiles(self) {
+        match after.inherit_keys(self) {
             Ok(()) => Ok(self.diff(&after)),
             Err(faults) => Err(faults.into_iter().map(|fault| fault.into_error(None)).collect()),
         }
     }
 
+    /// Brings the trunks and accounts up to date with the rows that have changed since `before`.
+    pub(crate) fn inherit_keys(&mut self, before: &Self) -> Result<(), Vec<ValidationError>> {
+        self.follow_profiles(before)?;
+        self.follow_products(before)
+    }
+
     /// Merges the trunks that have changed since `before`, or whose profiles have.
-    pub(crate) fn follow_profiles(&mut self, before: &Self) -> Result<(), Vec<ValidationError>> {
+    fn follow_profiles(&mut self, before: &Self) -> Result<(), Vec<ValidationError>> {
         let is_changed = |name: &Name| before.profiles().get(name) != self.profiles().get(name);
         let changed: Vec<&Name> = before.profiles().keys().filter(|name| is_changed(name)).collect();
         let follows = |trunk: &&Arc<Trunk>| trunk.profile.as_ref().is_some_and(|it| changed.contains(&&it.name));
@@ -116,32 +124,9 @@ fn inherit(keys: &mut Value, profile: &TrunkProfile, unset: &[Name]) {
     }
 }
 
-fn is_unset(unset: &[Name], path: &str) -> bool {
-    unset.iter().filter_map(|it| path.strip_prefix(&**it)).any(|rest| rest.is_empty() || rest.starts_with('.'))
-}
-
 fn fault(trunk: &Trunk, profile: &str, JsonRowError { field, what, hint }: JsonRowError) -> ValidationError {
     let column = Kind::Trunk.section().column(field.split('[').next().unwrap_or_default());
     let what = if field == "profile" { what } else { format!("with profile `{profile}`, {what}") };
     let field = column.map_or("profile", |column| column.key);
     ValidationError { key: RowKey::Trunk(trunk.name.clone()), field, what, hint, other: None, absent: None }
-}
-
-/// The value at a dotted path; `Null` if there is none.
-fn get<'v>(row: &'v Value, path: &str) -> &'v Value {
-    path.split('.').fold(row, |table, key| &table[key])
-}
-
-fn set_if_absent(row: &mut Value, path: &str, value: &Value) {
-    if !value.is_null() && get(row, path).is_null() {
-        *path.split('.').fold(row, |table, key| &mut table[key]) = value.clone();
-    }
-}
-
-fn remove(row: &mut Value, path: &str) {
-    let Value::Object(fields) = row else { return };
-    match path.split_once('.') {
-        Some((table, rest)) => fields.get_mut(table).into_iter().for_each(|inner| remove(inner, rest)),
-        None => drop(fields.remove(path)),
-    }
 }

@@ -4,6 +4,7 @@
 
 mod address;
 mod customer;
+mod documents;
 mod edit;
 mod gateways;
 mod json_row;
@@ -12,12 +13,14 @@ mod patch;
 mod reference;
 mod rights;
 mod sources;
+mod writers;
 
 pub use customer::CustomerEditContext;
 pub use edit::{EditAction, EditOutcome, MIN_PASSWORD_CHARS, RowEdit, RowEdits};
 pub use json_row::{JsonRow, MAX_INLINE_CHILD_ROWS};
 pub use ownership::{Audience, RiskyEditOptIns};
 pub use sources::SourceAddressApproval;
+pub use writers::{ChangeKeeper, KeptChanges};
 
 use serde::{Deserialize, Serialize};
 

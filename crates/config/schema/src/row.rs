@@ -8,8 +8,8 @@ use crate::digits::{E164, Prefix};
 use crate::qualifier::RateQualifier;
 use crate::rows::{
     Account, Announcement, Band, Brand, CdrSink, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number,
-    PlanHead, PortOrder, Ported, Price, Queue, Rate, Room, Route, Schedule, Screen, State, Storage, Stream, Template,
-    Trunk, TrunkProfile, User, Webhook, Zone, words,
+    PlanHead, PortOrder, Ported, Price, Product, Queue, Rate, Room, Route, Schedule, Screen, State, Storage, Stream,
+    Template, Trunk, TrunkProfile, User, Webhook, Zone, words,
 };
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -160,6 +160,8 @@ kinds! {
     Room(Arc<Room>) = "room", b'r', Room, key(Name);
     /// A configuration file for phones.
     Template(Arc<Template>) = "template", b't', Template, key(Name);
+    /// What the provider sells.
+    Product(Arc<Product>) = "product", b'o', Product, key(Name);
 }
 
 impl Kind {
@@ -284,6 +286,7 @@ impl Row {
             Self::Room(row) => RowKey::Room(row.name.clone()),
             Self::Mailer(row) => RowKey::Mailer(row.name.clone()),
             Self::Template(row) => RowKey::Template(row.name.clone()),
+            Self::Product(row) => RowKey::Product(row.name.clone()),
             Self::Brand(row) => RowKey::Brand(row.name.clone()),
             Self::Storage(row) => RowKey::Storage(row.name.clone()),
             Self::Sink(row) => RowKey::Sink(row.name.clone()),
@@ -322,6 +325,7 @@ impl RowKey {
             | Self::Stream(name)
             | Self::Port(name)
             | Self::Template(name)
+            | Self::Product(name)
             | Self::Brand(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Webhook(name) | Self::Announcement(name) | Self::Schedule(name) | Self::Lookup(name) => {
                 bytes.extend_from_slice(name.as_bytes())
@@ -376,6 +380,7 @@ impl RowKey {
             Kind::Room => Self::Room(name()?),
             Kind::Mailer => Self::Mailer(name()?),
             Kind::Template => Self::Template(name()?),
+            Kind::Product => Self::Product(name()?),
             Kind::Brand => Self::Brand(name()?),
             Kind::Storage => Self::Storage(name()?),
             Kind::Sink => Self::Sink(name()?),
@@ -446,7 +451,7 @@ impl fmt::Display for RowKey {
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
             Self::Storage(name) | Self::Sink(name) | Self::Profile(name) => f.write_str(name),
-            Self::Template(name) | Self::Brand(name) => f.write_str(name),
+            Self::Template(name) | Self::Brand(name) | Self::Product(name) => f.write_str(name),
             Self::Port(name) | Self::Queue(name) | Self::Room(name) => f.write_str(name),
             Self::Lookup(name) | Self::Stream(name) | Self::Group(name) | Self::Menu(name) | Self::Mailer(name) => {
                 f.write_str(name)

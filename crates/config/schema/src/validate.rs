@@ -63,6 +63,7 @@ impl Tables {
         rules.account_rows().for_each(|row| rules.account(row));
         rules.user_rows().for_each(|row| rules.user(row));
         self.screens().values().for_each(|row| rules.screen(row));
+        rules.products();
         rules.webhooks();
         rules.mailers();
         rules.brands();
@@ -240,6 +241,16 @@ impl Validator<'_> {
             self.refer(&key, "limits", Kind::Zone, zone);
         }
         self.refer(&key, "plan", Kind::Plan, row.plan.as_ref());
+        self.refer(&key, "product", Kind::Product, row.product.as_ref().map(|product| &product.name));
+    }
+
+    fn products(&mut self) {
+        for row in self.tables.products().values() {
+            let key = RowKey::Product(row.name.clone());
+            self.refer(&key, "sell_deck", Kind::Deck, row.sell_deck.as_ref());
+            self.refer(&key, "inbound_deck", Kind::Deck, row.inbound_deck.as_ref());
+            self.refer(&key, "plan", Kind::Plan, row.plan.as_ref());
+        }
     }
 
     fn user(&mut self, row: &User) {

@@ -243,6 +243,7 @@ impl<'i> Ubl<'i> {
         let unit = match line.unit {
             Some(InvoiceUnit::Minute) => "MIN",
             Some(InvoiceUnit::Month) => "MON",
+            Some(InvoiceUnit::Year) => "ANN",
             Some(InvoiceUnit::Call | InvoiceUnit::Piece) | None => "C62",
         };
         let priced = line.quantity.as_ref().zip(line.unit_price.as_ref());

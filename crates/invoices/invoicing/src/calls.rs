@@ -54,6 +54,9 @@ impl Sub for Usage {
 
 /// The name under which a charge is summed on an invoice.
 pub(crate) fn label(charge: &Charge) -> String {
+    if charge.role == rating::ChargeRole::Burst {
+        return "Calls above the paid channels".to_owned();
+    }
     // A CDR escapes the first sign of a name that a spreadsheet would take for a formula.
     let unescaped = [("%3D", "="), ("%2B", "+"), ("%2D", "-"), ("%40", "@")]
         .into_iter()

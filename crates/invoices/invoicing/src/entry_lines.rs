@@ -80,8 +80,9 @@ impl AccountSnapshot<'_> {
                             .unwrap_or_else(|| spread("adjustment", reason, days, owed, Vec::new())),
                     ),
                 },
-                EntryKind::Fee { name, price, quantity, .. } => {
-                    let mut line = self.fee_line(name, entry.day, (*quantity, *price), owed);
+                EntryKind::Fee { name, price, quantity, year, .. } => {
+                    let year = year.as_ref().map(|year| Period { first: year.start, last: Day(year.end.0 - 1) });
+                    let mut line = self.fee_line(name, entry.day, year, (*quantity, *price), owed);
                     if *quantity > 0 && named.insert(name) {
                         line.text.note = self.numbers_of(name);
                     }
@@ -107,13 +108,24 @@ impl AccountSnapshot<'_> {
         Some(amounts.into_iter().map(line).collect())
     }
 
-    fn fee_line(&self, name: &str, first: Day, (quantity, price): (i64, Money), owed: Money) -> DraftLine {
-        let month = Period::month_of(first);
-        let days = Period { first, ..month };
-        let description = format!("{name}: {quantity} × {} per month, {days}", self.shown(price));
-        let months = Decimal::from(quantity) * Decimal::from(days.days()) / Decimal::from(month.days());
+    /// The line of a fee from `first` to the end of its month, or of `year`.
+    fn fee_line(
+        &self,
+        name: &str,
+        first: Day,
+        year: Option<Period>,
+        (quantity, price): (i64, Money),
+        owed: Money,
+    ) -> DraftLine {
+        let (period, unit, unit_name) = match year {
+            Some(year) => (year, InvoiceUnit::Year, "year"),
+            None => (Period::month_of(first), InvoiceUnit::Month, "month"),
+        };
+        let days = Period { first, ..period };
+        let description = format!("{name}: {quantity} × {} per {unit_name}, {days}", self.shown(price));
+        let periods = Decimal::from(quantity) * Decimal::from(days.days()) / Decimal::from(period.days());
         let line = DraftLine::new("fee", description, TaxClass { days, supply: Supply::Fees }, owed);
-        line.counting(months, InvoiceUnit::Month, Some(price.to_decimal()))
+        line.counting(periods, unit, Some(price.to_decimal()))
     }
 
     /// Names the DIDs of a fee. The ledger has only their count, so these are today's.

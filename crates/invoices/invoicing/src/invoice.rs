@@ -165,8 +165,10 @@ pub enum InvoiceUnit {
     Minute,
     /// Calls.
     Call,
-    /// Months, times the number of DIDs or channels.
+    /// Months, times the number of DIDs, lines or channels.
     Month,
+    /// Years, likewise.
+    Year,
     /// Anything else.
     Piece,
 }
@@ -308,6 +310,7 @@ impl InvoiceUnit {
             Self::Minute => "min",
             Self::Call => "calls",
             Self::Month => "mo",
+            Self::Year => "yr",
             Self::Piece => "",
         }
     }

@@ -267,6 +267,10 @@ impl AccountSnapshot<'_> {
                             .map(|it| self.amount(row, &charge, &it)),
                         bundle: charge.bundle().map(Name::from),
                     },
+                    // No deck has the price of bursting.
+                    None if charge.role == rating::ChargeRole::Burst => {
+                        ReratedCharge { amount: Some(usage.amount), bundle: None }
+                    }
                     None if charge.role.pays_outbound() && uncertain_days.contains(&day) => ReratedCharge::default(),
                     None if continuing.is_erased(row) || !charge.pays() => ReratedCharge::default(),
                     None => self.rerate_legacy((row, &charge), usage.amount, deck, earlier.as_ref()),

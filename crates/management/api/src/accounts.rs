@@ -60,10 +60,25 @@ pub struct Account {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "decimal"))]
     pub running_cost: Option<String>,
-    /// How many whole hours the balance lasts at today's spending rate; absent if nothing was spent or there is no
-    /// limit.
+    /// How many whole hours the credit lasts, at today's spending rate and with its fees; absent if there is
+    /// neither, or no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lasts_hours: Option<u64>,
+    /// The day on which fees will take the last credit, if that happens within about a year.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date"))]
+    pub stopped_by_fees_on: Option<String>,
+    /// The fees that are charged or fall due on that day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "decimal"))]
+    pub stopping_fees: Option<String>,
+    /// The fees in `balance` that do not count against `credit_limit`, because they are not yet due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "decimal"))]
+    pub undue_fees: Option<String>,
+    /// Its product.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub product: Option<String>,
     /// How far the balance may go below zero.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "decimal"))]
@@ -76,6 +91,10 @@ pub struct Account {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "decimal"))]
     pub monthly_fees: Option<String>,
+    /// The yearly fees, which are not part of `monthly_fees`; absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "decimal"))]
+    pub yearly_fees: Option<String>,
     /// The usage of each bundle in the current month; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bundle_usage: Vec<crate::BundleUsage>,

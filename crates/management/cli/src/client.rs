@@ -44,6 +44,7 @@ pub(crate) mod mock;
 pub(crate) mod numbers;
 pub(crate) mod operations;
 pub(crate) mod ports;
+pub(crate) mod products;
 pub(crate) mod profiles;
 pub(crate) mod prometheus;
 pub(crate) mod reconcile;

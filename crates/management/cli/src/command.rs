@@ -107,6 +107,13 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// List the products, or change a price.
+    Products {
+        #[command(flatten)]
+        arguments: client::products::ProductsArguments,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List and handle orders that port numbers in or out.
     Ports {
         #[command(flatten)]
@@ -324,6 +331,7 @@ impl Command {
             Self::Rerate { arguments, reach } => client::invoices::rerate(&reach.client()?, arguments),
             Self::Decks { action, reach } => client::decks::run(&reach.client()?, action),
             Self::Numbers { arguments, reach } => client::numbers::run(&reach.client()?, *arguments),
+            Self::Products { arguments, reach } => client::products::run(&reach.client()?, arguments),
             Self::Ports { arguments, reach } => client::ports::run(&reach.client()?, arguments),
             Self::Registrations { action, page, reach } => match action {
                 None => client::lists::registrations(&reach.client()?, &page),

@@ -141,6 +141,9 @@ async fn rights_form(cx: Cx) -> Reply {
         div.fields {
             (Field::number(&cx, "self_service.phones", "Manage its phones, up to").value(account.rights().phones)
                 .hint("With 0, it cannot add, change or delete phones."))
+            (Field::number(&cx, "self_service.max_channels", "Change its channels, up to").value(account.rights().max_channels)
+                .hint("With 0, it cannot change them."))
+            (Field::number(&cx, "self_service.min_channels", "And down to").value(account.rights().min_channels))
             (Field::select(&cx, "self_service.recordings", "Listen to its recordings", listening).value(recordings))
         }
     };
@@ -151,9 +154,12 @@ async fn save_rights(cx: Cx) -> Reply {
     let name = cx.param("name");
     let mut granted: Value = rights().map(|(path, column)| (column.key, cx.value(&path).is_some())).collect();
     granted["recordings"] = json!(cx.value("self_service.recordings").map(|it| it == "true"));
-    granted["phones"] = json!(cx.parsed::<u32>("self_service.phones")?);
+    for key in ["phones", "max_channels", "min_channels"] {
+        granted[key] = json!(cx.parsed::<u32>(&format!("self_service.{key}"))?);
+    }
+    // With the name, only the rights that differ from the product's become the account's own.
     Change::new(format!("Change the self-service of {name}"))
-        .patch(RowKey::Account(name.into()), json!({ "self_service": granted }), cx.value("etag"))
+        .patch(RowKey::Account(name.into()), json!({ "name": name, "self_service": granted }), cx.value("etag"))
         .commit(&cx)
         .await?;
     cx.redirect(format!("/customers/{}", segment(name)), &format!("The self-service of {name} is changed."))

@@ -15,6 +15,7 @@ pub(crate) mod invoices;
 mod mail;
 mod new_customer;
 mod payment;
+mod products;
 mod profit;
 pub(crate) mod rates;
 pub(crate) mod settings;
@@ -42,6 +43,7 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/customers/{name}/prices", derive::choose_deck).scope(Scope::Tables),
         bulk(Page::post("/customers/{name}/prices", derive::give_own_deck)),
         records(Page::get("/balances", balances::page)).menu(MenuGroup::Business, "Balances", icon::WALLET_ICON),
+        records(Page::get("/products", products::list)).menu(MenuGroup::Business, "Products", icon::LIST_ICON),
         records(Page::get("/rates", rates::list)).menu(MenuGroup::Business, "Rates", icon::TAG_ICON),
         bulk(Page::get("/rates/import", import::form)).scope(Scope::Tables),
         bulk(Page::post("/rates/import", import::submit)),

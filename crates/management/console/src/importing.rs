@@ -38,6 +38,7 @@ pub(crate) async fn run(
         sheet: None,
         profile,
         replace,
+        overwrite: cx.value("overwrite").is_some(),
         dry_run,
         expect: None,
         since: None,

@@ -42,6 +42,8 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/calls/{id}", call::page).scope(Scope::Records),
         Page::get("/calls/{id}/pcap", call::pcap).scope(Scope::Records),
         Page::get("/calls/{id}/recording", recording::audio).scope(Scope::Recordings),
+        Page::get("/calls/{id}/recording/delete", recording::show_deletion).scope(Scope::Recordings),
+        Page::post("/calls/{id}/recording/delete", recording::delete).scope(Scope::Recordings),
         Page::post("/calls/{id}/hangup", call::hangup).scope(Scope::Calls),
         Page::get("/live", calls::live).menu(MenuGroup::Monitor, "Live calls", icon::PULSE_ICON),
         Page::get("/trunks", trunks::list).scope(Scope::Records).menu(MenuGroup::Monitor, "Trunks", icon::TRUNK_ICON),

@@ -3,6 +3,7 @@
 //! Its pages have no access rules of their own. They read through `control` and `Tables::to_json` with the customer's
 //! principal or audience, and write through `Change`, exactly as the REST API does for a token of the account.
 
+mod addresses;
 mod call_control;
 mod calls;
 mod colleagues;
@@ -22,11 +23,11 @@ use schema::resource::JsonRow;
 use schema::{CustomerRight, Kind, Row, RowKey};
 
 pub(crate) fn pages() -> Vec<Page> {
-    use MenuGroup::{Calls, Portal, Service};
+    use MenuGroup::{Calls, Service};
     let call_flows = |path, kind: Kind, label, icon| {
         Page::get(path, move |cx| pbx::list(cx, kind)).right(CustomerRight::CallFlows).menu(Service, label, icon)
     };
-    let pages = [
+    let calls_and_service = [
         Page::get("/portal", overview).menu(Calls, "Overview", icon::HOME_ICON),
         Page::get("/portal/live", calls::live).menu(Calls, "Live calls", icon::PULSE_ICON),
         Page::get("/portal/dial", call_control::dial_form).right(CustomerRight::CallControl).menu(
@@ -45,6 +46,9 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/portal/calls/{id}", calls::show),
         Page::get("/portal/calls/{id}/pcap", calls::pcap),
         Page::get("/portal/calls/{id}/recording", recording::audio).right(CustomerRight::Recordings),
+        Page::get("/portal/calls/{id}/recording/delete", recording::show_deletion)
+            .right(CustomerRight::DeleteRecordings),
+        Page::post("/portal/calls/{id}/recording/delete", recording::delete).right(CustomerRight::DeleteRecordings),
         Page::get("/portal/recordings", calls::recorded).right(CustomerRight::Recordings).menu(
             Calls,
             "Recordings",
@@ -63,12 +67,51 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/portal/equipment/trunks/{name}", equipment::trunk_form),
         Page::post("/portal/equipment/trunks/{name}", equipment::change_trunk),
         Page::get("/portal/equipment/users/{name}", equipment::moved_user),
+    ];
+    calls_and_service.into_iter().chain(setting_pages()).chain(account_pages()).map(Page::for_customers).collect()
+}
+
+/// The pages that change the settings of the whole account.
+fn setting_pages() -> Vec<Page> {
+    use MenuGroup::Service;
+    vec![
+        Page::get("/portal/channels", settings::channels).right(CustomerRight::Channels).menu(
+            Service,
+            "Channels",
+            icon::PULSE_ICON,
+        ),
+        Page::post("/portal/channels", settings::change_channels),
+        Page::get("/portal/diversion", numbers::diversion).right(CustomerRight::Diversion).menu(
+            Service,
+            "Divert all numbers",
+            icon::ROUTE_ICON,
+        ),
+        Page::post("/portal/diversion", numbers::divert),
+        Page::get("/portal/blocked-callers", settings::blocked_callers).right(CustomerRight::BlockedCallers).menu(
+            Service,
+            "Blocked callers",
+            icon::SHIELD_ICON,
+        ),
+        Page::post("/portal/blocked-callers", settings::change_blocked_callers),
+        Page::get("/portal/addresses", addresses::list).right(CustomerRight::EmergencyAddress).menu(
+            Service,
+            "Emergency addresses",
+            icon::HOME_ICON,
+        ),
+        Page::get("/portal/addresses/{table}/{id}", addresses::form).right(CustomerRight::EmergencyAddress),
+        Page::post("/portal/addresses/{table}/{id}", addresses::change),
         Page::get("/portal/countries", settings::countries).right(CustomerRight::Countries).menu(
             Service,
             "Allowed countries",
             icon::SHIELD_ICON,
         ),
         Page::post("/portal/countries", settings::change_countries),
+    ]
+}
+
+fn account_pages() -> Vec<Page> {
+    use MenuGroup::Portal;
+    vec![
         Page::get("/portal/rates", prices).menu(Portal, "Prices", icon::TAG_ICON),
         Page::get("/portal/rates/{deck}/export", rates::export).timeout(BULK_PAGE_TIMEOUT),
         Page::get("/portal/rates/{deck}/notice", rates::notice).timeout(BULK_PAGE_TIMEOUT),
@@ -90,8 +133,7 @@ pub(crate) fn pages() -> Vec<Page> {
             icon::USERS_ICON,
         ),
         Page::post("/portal/colleagues", colleagues::change).right(CustomerRight::Colleagues),
-    ];
-    pages.into_iter().map(Page::for_customers).collect()
+    ]
 }
 
 /// One of the customer's rows. Another account's row gets the same answer as one that does not exist.

@@ -29,7 +29,13 @@ pub(crate) fn notices(cx: &Cx, account: &Account) -> Markup {
         }
         @if let Some(to) = diversion(cx, account) {
             (ui::notice(StatusColour::Warn, html! {
-                p { strong { "Calls to all numbers are diverted" } " to " (to) "." (advice) }
+                p { strong { "Calls to all numbers are diverted" } " to " (to) "."
+                    @if cx.principal().account.is_some() && cx.has(schema::CustomerRight::Diversion) {
+                        " " a href="/portal/diversion" { "End the diversion" }
+                    } @else {
+                        (advice)
+                    }
+                 }
             }))
         }
     }

@@ -1,6 +1,7 @@
 //! Accounts, payments, fees and fraud incidents.
 
 pub mod accounts;
+pub(crate) mod credit_forecast;
 pub mod exposure;
 pub(crate) mod fees;
 pub mod incidents;

@@ -3,6 +3,7 @@
 pub mod advice;
 pub mod decks;
 pub(crate) mod essential_calls;
+mod fee_advice;
 pub(crate) mod forecast;
 pub(crate) mod invoice_advice;
 pub mod numbers;

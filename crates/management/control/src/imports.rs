@@ -98,6 +98,8 @@ pub struct Import {
     /// Whether to delete rows that are not in the file: the deck's rates, all DIDs, or all ported numbers. A backup
     /// always does.
     pub replace: bool,
+    /// Whether to replace what customers and operators have changed in the existing rows. A backup always does.
+    pub overwrite: bool,
     /// Only report what would change.
     pub dry_run: bool,
     /// Refuse unless the tables are at this revision.

@@ -377,6 +377,10 @@ impl ControlPlane for Control {
         Box::pin(async move { self.locate_recording(&id).await })
     }
 
+    fn mark_recording_deleted(&self, id: String, mark: ::recordings::ObjectName) -> ReplyFuture<'_, ()> {
+        Box::pin(self.mark_recording(id, mark))
+    }
+
     fn query_venue(&self, query: proto::VisitQuery) -> ReplyFuture<'_, Option<proto::VisitStatus>> {
         Box::pin(async move { Ok(self.parts.calls.query_venue(query).await) })
     }

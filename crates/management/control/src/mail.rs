@@ -1,7 +1,10 @@
 //! Queues, lists, retries and cancels outgoing mail, from any node. The callers check the principal's scopes.
 
 mod compose;
+mod fee_reminders;
 pub(crate) mod sender;
+
+pub(crate) use fee_reminders::FeeReminders;
 
 use crate::{MetricSample, changes::decks};
 use api::{MailFilter, MailNotice, Mails, Principal, Problem, RateNotice};
@@ -110,8 +113,9 @@ pub(crate) async fn warn_of_low_balance(
     if account.email.is_empty() || mailer(tables).is_err() {
         return Ok(());
     }
-    let (key, content) =
-        (format!("balance {} {occurrence}", account.name), compose::low_balance(account, balance, below));
+    let key = format!("balance {} {occurrence}", account.name);
+    let next_fees = tables.ledger().upcoming_fees(&account.name).first().copied();
+    let content = compose::low_balance(account, balance, below, next_fees);
     if tables.submit(Change::Enqueue(addressed(account, &key, &content))).await? == ChangeOutcome::Full {
         metrics::counter!("tandem_queue_full_total", "queue" => "mail").increment(1);
         tracing::warn!(account = &*account.name, "mail: the queue is full, so a low-balance warning is not mailed");

@@ -82,6 +82,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         Box::pin(async { Ok(None) })
     }
 
+    /// Stores the `mark` of a deletion with a recording. It fails with 503 unless every reachable copy has it.
+    fn mark_recording_deleted(&self, _id: String, _mark: recordings::ObjectName) -> ReplyFuture<'_, ()> {
+        Box::pin(async { Err(Problem::new(503, "this node stores no recordings")) })
+    }
+
     /// Pauses or resumes a live call's recording, which must be that of `account` if there is one. Otherwise as
     /// [`ControlPlane::call`].
     fn pause_recording(

@@ -12,7 +12,9 @@ use crate::cdr_search::{problem, switched_off};
 use crate::memory::{self, JobKind};
 use api::{Principal, Problem, ReportQuery, ReportRow, show_time};
 use cdr::{Dimension, Filter, OutcomeFilter, Period, Store};
-use cdr_reports::{BundleCredit, Kind as Sums, Request, Row, TimeRange, TimeRangeInput, TrafficFigures, TrafficSide};
+use cdr_reports::{
+    BundleCredit, FeeRevenue, Kind as Sums, Request, Row, TimeRange, TimeRangeInput, TrafficFigures, TrafficSide,
+};
 use ledger::EntryKind;
 use ledger::credit::{Calendar, Day};
 use primitives::clock::Wall;
@@ -79,6 +81,7 @@ pub async fn report(
     let mut request = request(tables.view().tables(), principal, kind, query, now)?;
     if kind == Sums::Profit {
         request.bundle_credits = bundle_credits(tables, &request, now).await?;
+        request.fees = read_fees(tables, &request, now).await?;
     }
     let timeline = (kind == Sums::Availability).then(|| {
         request.always_listed = outages::subjects(tables.view().tables(), &request);
@@ -169,6 +172,33 @@ async fn bundle_credits(
         }
     }
     Ok(credits)
+}
+
+/// The fees in a report's range. Each keeps its date in the report's time zone, so that a month has its own fees.
+async fn read_fees(tables: &raft_store::Handle, request: &Request, now: Wall) -> Result<Vec<FeeRevenue>, Problem> {
+    let view = tables.view();
+    let mut accounts = tables.ledger().fee_payers();
+    accounts.retain(|name| request.only.iter().all(|(by, value)| *by == Dimension::Payer && **value == **name));
+    let mut fees = Vec::new();
+    for name in accounts {
+        let Some(account) = view.account(&name) else { continue };
+        let zone = request.account_zones.get(&*name).unwrap_or(&request.timezone);
+        let range = request.times.resolve(zone, now).map_err(problem)?;
+        let mut calendar = Calendar::of(Some(zone));
+        let days = calendar.day(range.since)..Day(calendar.day(range.until).0 + 1);
+        let entries = tables.entries(&name, days, None, usize::MAX).await;
+        for entry in entries.map_err(|error| Problem::new(503, error.to_string()))? {
+            if matches!(entry.item, EntryKind::Fee { .. }) {
+                fees.push(FeeRevenue {
+                    account: name.to_string(),
+                    at: calendar.start(entry.day),
+                    amount: cdr::Amount(-entry.amount.0),
+                    currency: account.currency.to_string(),
+                });
+            }
+        }
+    }
+    Ok(fees)
 }
 
 /// Runs a job with the CDR store on a blocking thread at low priority, once it has its slot.

@@ -22,6 +22,15 @@ impl Bucket {
         bucket.write(&format!("calls/{call}/{name}"), content)
     }
 
+    /// Deletes all versions of a call's audio.
+    pub(crate) fn delete_audio(&self, call: &str) -> io::Result<()> {
+        let folder = format!("calls/{call}/");
+        let mut versions = self.versions(&folder, |_| true)?;
+        versions
+            .retain(|it| it.key.strip_prefix(&folder).and_then(ObjectName::parse).is_some_and(|name| name.is_audio()));
+        self.remove(&versions)?.ensure_complete()
+    }
+
     /// Checks that objects can be written.
     pub(crate) fn probe(&self) -> io::Result<()> {
         self.with(RetryPolicy::LIVE).write("probe", b"")

@@ -22,6 +22,9 @@ pub(crate) struct Directory {
 impl Directory {
     pub(crate) fn put(&self, object: &StoredObject) -> io::Result<()> {
         let folder = self.folder(&object.call)?;
+        if object.name.is_audio() && folder.join(ObjectName::Deleted.to_string()).exists() {
+            return Ok(());
+        }
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         let disk = rustix::fs::statvfs(&folder)?;
         if disk.f_bavail.saturating_mul(disk.f_frsize) >> 20 < u64::from(self.reserve_mb) {
@@ -32,6 +35,11 @@ impl Directory {
         let sync = |path: &PathBuf| if self.is_durable { fs::File::open(path)?.sync_all() } else { Ok(()) };
         sync(&temporary)?;
         fs::rename(temporary, path)?;
+        if object.name == ObjectName::Deleted {
+            for name in self.names(&object.call)?.into_iter().filter(ObjectName::is_audio) {
+                fs::remove_file(folder.join(name.to_string()))?;
+            }
+        }
         [&folder, &self.root].into_iter().try_for_each(sync)
     }
 

@@ -35,12 +35,21 @@ pub enum ObjectName {
     Voice(Wall, u32),
     /// `envelope.json`: where a voicemail belongs.
     Envelope,
+    /// `HEX.deleted`: this account has deleted the recording, which another account still has.
+    DeletedBy(String),
+    /// `audio.deleted`: the recording has been deleted. Its storage drops the audio, also if that arrives again.
+    Deleted,
 }
 
 impl ObjectName {
     /// The milliseconds of audio in the object.
     pub(crate) const fn audio_ms(&self) -> u32 {
         if let Self::Audio(_, ms) | Self::AudioFor(_, ms, _) = self { *ms } else { 0 }
+    }
+
+    /// Whether the object has audio of a call.
+    pub(crate) const fn is_audio(&self) -> bool {
+        matches!(self, Self::Audio(..) | Self::AudioFor(..))
     }
 
     /// The object's place on the timeline, if it has one.
@@ -52,7 +61,7 @@ impl ObjectName {
             | Self::Paused(at, _)
             | Self::Start(at)
             | Self::Voice(at, _) => Some(*at),
-            Self::Account(_) | Self::Erased | Self::Envelope => None,
+            Self::Account(_) | Self::Erased | Self::Envelope | Self::DeletedBy(_) | Self::Deleted => None,
         }
     }
 
@@ -74,6 +83,8 @@ impl ObjectName {
             "voice" => span(stem).map(|(at, ms)| Self::Voice(at, ms)),
             "json" if stem == "envelope" => Some(Self::Envelope),
             "erased" if stem == "party" => Some(Self::Erased),
+            "deleted" if stem == "audio" => Some(Self::Deleted),
+            "deleted" => from_hex(stem).map(Self::DeletedBy),
             _ => None,
         }
     }
@@ -89,6 +100,8 @@ impl fmt::Display for ObjectName {
             Self::Voice(at, ms) => write!(f, "{}-{ms}.voice", at.0),
             Self::Envelope => f.write_str("envelope.json"),
             Self::Erased => f.write_str("party.erased"),
+            Self::Deleted => f.write_str("audio.deleted"),
+            Self::DeletedBy(name) => write!(f, "{}.deleted", hex(name.as_bytes())),
             Self::Account(name) => write!(f, "{}.account", hex(name.as_bytes())),
         }
     }

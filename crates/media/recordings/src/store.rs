@@ -279,6 +279,22 @@ impl Store {
         .await
     }
 
+    /// Stores the mark of a deletion in the bucket, if there is one. [`ObjectName::Deleted`] deletes the audio there.
+    ///
+    /// # Errors
+    /// The bucket cannot be written, or protects the audio.
+    pub async fn mark_in_bucket(self: &Arc<Self>, mark: StoredObject) -> io::Result<()> {
+        self.blocking(move |store| {
+            let Some(bucket) = store.bucket() else { return Ok(()) };
+            // The mark comes last, because it hides the recording from a repetition of the request.
+            if mark.name == ObjectName::Deleted {
+                bucket.delete_audio(&mark.call)?;
+            }
+            bucket.put(&mark)
+        })
+        .await
+    }
+
     /// Uploads what waits on the disk. It never returns.
     pub async fn maintain(self: Arc<Self>) {
         // Wrong credentials raise the alert before the first call.
@@ -347,6 +363,11 @@ impl Store {
                     self.blocking(move |store| store.directory.remove(&call, &name)).await
                 }
             };
+            // This node may have been down when the recording was deleted. Credentials need not allow a listing.
+            if self.names_in_bucket(call.clone()).await.is_ok_and(|names| names.contains(&ObjectName::Deleted)) {
+                self.delete_here(call).await?;
+                continue;
+            }
             let names = self.names_here(call.clone()).await?;
             stream::iter(names).map(upload).buffer_unordered(MAX_CONCURRENT_UPLOADS).try_collect::<()>().await?;
         }

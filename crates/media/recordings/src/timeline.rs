@@ -65,8 +65,11 @@ impl Timeline {
                     spans.push((at.0, ms.min(SEGMENT_MS), name))
                 }
                 ObjectName::Start(at) => starts.push(at.0),
-                ObjectName::Account(account) => accounts.push(account),
-                ObjectName::Erased | ObjectName::Voice(..) | ObjectName::Envelope => return None,
+                ObjectName::Account(account) if !names.contains(&ObjectName::DeletedBy(account.clone())) => {
+                    accounts.push(account);
+                }
+                ObjectName::Account(_) | ObjectName::DeletedBy(_) => {}
+                ObjectName::Erased | ObjectName::Deleted | ObjectName::Voice(..) | ObjectName::Envelope => return None,
             }
         }
         spans.sort();

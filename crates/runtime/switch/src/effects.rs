@@ -29,7 +29,7 @@ use memchr::memmem;
 use primitives::clock::Now;
 use ractor::ActorRef;
 use routing::AttemptTarget;
-use routing::view::pool_of;
+use routing::view::PoolKind;
 use schema::Trunk;
 use sip::{Flow, OutgoingMessageSummary};
 use std::ops::ControlFlow;
@@ -76,18 +76,20 @@ pub(crate) enum ChannelPurpose {
         flags: AttemptFlags,
         /// The accounts that need a channel, besides that of `target`.
         payers: Box<[schema::Name]>,
+        /// The other pools in which the leg needs a channel.
+        pools: Box<[schema::Name]>,
         /// The credit that is still to be reserved from the payers.
         wants: CreditReservations,
     },
 }
 
 /// The resources that a call may have to wait for, in the order in which it acquires them.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum AdmissionStage {
     /// A channel of its trunk or SIP user.
     Channel,
-    /// A channel within the limit that an account's trunks and SIP users share.
-    Pool,
+    /// A channel of the pool with this name.
+    Pool(schema::Name),
     /// The credit of one paying account.
     Money,
 }
@@ -120,7 +122,8 @@ struct CallAwaitingChannel {
 
 impl CallAwaitingChannel {
     fn notify(call: &CallRef, purpose: ChannelPurpose, trunk: &str, result: Result<(), ChannelRefusal>) -> bool {
-        let step = if pool_of(trunk).is_some() { AdmissionStage::Pool } else { AdmissionStage::Channel };
+        let step =
+            if PoolKind::parse(trunk).is_some() { AdmissionStage::Pool(trunk.into()) } else { AdmissionStage::Channel };
         let waited = AdmissionResult { purpose, step, result };
         call.cast(CallMessage::Channel(Box::new(waited)))
     }
@@ -158,11 +161,11 @@ impl CallEffectExecutor {
                 None => EffectOutcome::Answer(Input::Admitted(Err(ChannelRefusal::Gone))),
             },
             Effect::AcquireEgress { attempt, target, seed, flags, payers, wants } => match me(slot, actor) {
-                Some(me) => self.acquire_egress(
-                    &me,
-                    now,
-                    ChannelPurpose::Egress { attempt, target, seed, flags, payers, wants },
-                ),
+                Some(me) => {
+                    let pools = call.pools_for(attempt).cloned().collect();
+                    let purpose = ChannelPurpose::Egress { attempt, target, seed, flags, payers, pools, wants };
+                    self.acquire_egress(&me, now, purpose)
+                }
                 None => EffectOutcome::Answer(Input::EgressAcquired { attempt, result: Err(ChannelRefusal::Gone) }),
             },
             Effect::Watch { attempt, leg } => self.done(|| {
@@ -418,16 +421,15 @@ impl CallEffectExecutor {
         match result {
             Ok(()) if step == AdmissionStage::Money => self.admitted(me, now, purpose),
             Ok(()) => self.on_acquired(me, now, purpose),
-            // Another member of a ring group has got the account's last channel for this call.
-            Err(_) if step == AdmissionStage::Pool && self.holds_pools(&me.slot, &purpose) => {
-                self.admitted(me, now, purpose)
+            Err(why) if matches!(&step, AdmissionStage::Pool(pool) if self.admits_despite_refusal(&me.slot, pool, why)) => {
+                self.on_acquired(me, now, purpose)
             }
             Err(why) => {
                 if step != AdmissionStage::Channel {
                     self.leave(&me.slot, purpose.leg(), matches!(purpose, ChannelPurpose::Admit { .. }));
                 }
                 let refusal = purpose.refusal();
-                EffectOutcome::Answer(if step == AdmissionStage::Pool {
+                EffectOutcome::Answer(if matches!(step, AdmissionStage::Pool(_)) {
                     refusal.of_account(why)
                 } else {
                     refusal.input(why)
@@ -436,8 +438,8 @@ impl CallEffectExecutor {
         }
     }
 
-    /// Continues a call's admission after it has the channel of its trunk or SIP user, by acquiring the account's
-    /// channel.
+    /// Continues a call's admission after it has the channel of its trunk or SIP user, by acquiring those of its
+    /// pools.
     fn on_acquired(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
         match self.enter_pools(me, now, purpose) {
             ControlFlow::Continue(purpose) => self.admitted(me, now, purpose),

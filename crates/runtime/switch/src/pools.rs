@@ -1,9 +1,8 @@
-//! Account channel limits, shared by an account's trunks and SIP users. They are acquired in addition to the trunk's or
-//! user's channel, and enforced just as exactly.
+//! The channel limits of accounts, SIP users and DIDs. They are acquired in addition to a trunk's channel, and enforced
+//! just as exactly, since each is a trunk without gateways: a [pool](PoolKind).
 //!
-//! For cluster-wide limits, an account is a trunk without gateways ([`routing::View::pool`]). A call takes one account
-//! channel however many of the account's parties it involves, since legs within the company use no outside capacity.
-//! [`Call::accounts`] decides which channels a call keeps, both while it runs and after a takeover.
+//! A call takes one channel of a pool however many of its legs need it. [`Call::accounts`] and [`Call::pools`] decide
+//! which channels a call keeps, both while it runs and after a takeover.
 
 use crate::calls::call_ref::CallRef;
 use crate::calls::slot::CallSlot;
@@ -12,15 +11,16 @@ use crate::trunks::{ChannelAcquisition, noted};
 use ::call::input::ChannelRefusal;
 use ::call::{Call, Input};
 use primitives::clock::Now;
-use routing::AttemptTarget;
-use routing::view::pool_of;
+use routing::view::{PoolKind, pool_of};
+use routing::{AttemptTarget, View};
 use schema::{Name, Trunk};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 impl CallEffectExecutor {
-    /// Acquires a channel of each of a leg's accounts that has a limit, once the leg has the channel of its trunk or
-    /// SIP user. Returns `Continue` if the call can proceed immediately. Otherwise returns `Break`, with a refusal or
-    /// with `Done` if the call must wait.
+    /// Acquires a channel of each of a leg's pools, once the leg has the channel of its trunk or SIP user. Returns
+    /// `Continue` if the call can proceed immediately. Otherwise returns `Break`, with a refusal or with `Done` if the
+    /// call must wait.
     pub(crate) fn enter_pools(
         &self,
         me: &CallRef,
@@ -28,27 +28,44 @@ impl CallEffectExecutor {
         purpose: ChannelPurpose,
     ) -> ControlFlow<EffectOutcome, ChannelPurpose> {
         let view = self.trunks.view();
-        for pool in accounts(&purpose).filter_map(|account| view.pool(account)) {
+        for pool in with_paid_pools(&view, list_pools(&view, &purpose)) {
+            if holds_pool(&me.slot, &pool.name) {
+                continue;
+            }
             if purpose.bypasses_limits() {
                 self.adopt_pool(&me.slot, pool);
-            } else if me.slot.holds(&pool.name) == 0 {
-                match self.acquire(me, pool, now, &purpose) {
-                    ChannelAcquisition::Now => {}
-                    ChannelAcquisition::Refused(refused) => {
-                        self.leave(&me.slot, purpose.leg(), matches!(purpose, ChannelPurpose::Admit { .. }));
-                        return ControlFlow::Break(EffectOutcome::Answer(purpose.refusal().of_account(refused)));
-                    }
-                    ChannelAcquisition::Later => return ControlFlow::Break(EffectOutcome::Done),
+                continue;
+            }
+            match self.acquire(me, pool, now, &purpose) {
+                ChannelAcquisition::Now => {}
+                ChannelAcquisition::Refused(why) if self.admits_despite_refusal(&me.slot, &pool.name, why) => {}
+                ChannelAcquisition::Refused(why) => {
+                    self.leave(&me.slot, purpose.leg(), matches!(purpose, ChannelPurpose::Admit { .. }));
+                    return ControlFlow::Break(EffectOutcome::Answer(purpose.refusal().of_account(why)));
                 }
+                ChannelAcquisition::Later => return ControlFlow::Break(EffectOutcome::Done),
             }
         }
         ControlFlow::Continue(purpose)
     }
 
-    /// Whether the call has all the account channels that a leg needs.
-    pub(crate) fn holds_pools(&self, slot: &CallSlot, purpose: &ChannelPurpose) -> bool {
+    /// Whether a call goes on although a pool has refused it. Without a paid channel, it bursts if it can pay for that.
+    pub(crate) fn admits_despite_refusal(&self, slot: &CallSlot, pool: &str, why: ChannelRefusal) -> bool {
+        // Another member of a ring group may have got the last channel for this call.
+        if holds_pool(slot, pool) {
+            return true;
+        }
+        let Some((PoolKind::Paid, account)) = PoolKind::parse(pool) else { return false };
         let view = self.trunks.view();
-        accounts(purpose).filter_map(|account| view.pool(account)).all(|pool| slot.holds(&pool.name) > 0)
+        let (Some(paid), Some(row)) = (view.limited(pool), view.account(account)) else { return true };
+        if why != ChannelRefusal::Channels {
+            // It is unknown whether the paid channels are in use, so the customer is not charged.
+            self.adopt_pool(slot, paid);
+            return true;
+        }
+        let is_free = row.limits.burst_price.is_none_or(|price| price.is_zero());
+        let may_burst = is_free || self.outlet.tables.ledger().books().has_credit(row);
+        may_burst && slot.took(&PoolKind::Burst.name_for(account))
     }
 
     /// Releases the channel of a leg's trunk or SIP user.
@@ -60,37 +77,80 @@ impl CallEffectExecutor {
         }
     }
 
-    /// Releases the account channels that the call no longer needs, and those that it has twice because several legs
-    /// waited for one at the same time. Only the accounts that `selects` accepts are considered.
-    pub(crate) fn release_pools(&self, slot: &CallSlot, call: &Call, selects: impl Fn(&str) -> bool) {
+    /// Releases the pools' channels that the call no longer needs, and those that it has twice because several legs
+    /// waited for one at the same time. Only the pools that `selects` accepts, by kind and subject, are considered.
+    pub(crate) fn release_pools(&self, slot: &CallSlot, call: &Call, selects: impl Fn(PoolKind, &str) -> bool) {
         let is_spare = |name: &Name, earlier: &[Name]| {
-            pool_of(name)
-                .filter(|pool| selects(pool))
-                .is_some_and(|pool| earlier.contains(name) || call.accounts().all(|account| **account != *pool))
+            let Some((kind, subject)) = PoolKind::parse(name) else { return false };
+            let is_needed = || {
+                if kind.follows_account() {
+                    call.accounts().any(|account| **account == *subject)
+                } else {
+                    call.pools().any(|pool| pool == name)
+                }
+            };
+            selects(kind, subject) && (earlier.contains(name) || !is_needed())
         };
         while let Some(pool) = slot.take_pool(is_spare) {
             self.trunks.release(&pool);
         }
     }
 
-    /// Acquires the account channels of a call taken over from another node.
+    /// Acquires the pools' channels of a call taken over from another node.
     pub(crate) fn adopt_pools(&self, slot: &CallSlot, call: &Call) {
+        for account in call.bursting_accounts() {
+            slot.took(&PoolKind::Burst.name_for(account));
+        }
         let view = self.trunks.view();
-        call.accounts().filter_map(|account| view.pool(account)).for_each(|pool| self.adopt_pool(slot, pool));
+        let of_legs = call.pools().filter_map(|name| view.limited(name));
+        let of_accounts = call.accounts().filter_map(|account| view.pool(account));
+        for pool in with_paid_pools(&view, of_legs.chain(of_accounts)) {
+            self.adopt_pool(slot, pool);
+        }
     }
 
-    /// Counts the call for an account without checking its limits.
+    /// Counts the call in a pool without checking its limits.
     fn adopt_pool(&self, slot: &CallSlot, pool: &Trunk) {
-        if slot.holds(&pool.name) == 0 && slot.took(&pool.name) {
+        if !holds_pool(slot, &pool.name) && slot.took(&pool.name) {
             self.trunks.adopt(pool);
         }
     }
 }
 
-/// The accounts whose limits apply to a leg: that of its party, and its payers.
-fn accounts(purpose: &ChannelPurpose) -> impl Iterator<Item = &Name> {
-    let payers = if let ChannelPurpose::Egress { payers, .. } = purpose { &**payers } else { &[] };
-    purpose.leg().counted_account().into_iter().chain(payers)
+/// Whether the call has a channel of a pool, or bursts in place of one.
+fn holds_pool(slot: &CallSlot, pool: &str) -> bool {
+    if slot.holds(pool) > 0 {
+        return true;
+    }
+    match PoolKind::parse(pool) {
+        Some((PoolKind::Paid, account)) => slot.holds(&PoolKind::Burst.name_for(account)) > 0,
+        _ => false,
+    }
+}
+
+/// The pools whose limits apply to a leg: its own, then those of its party's account and of its payers.
+fn list_pools<'v>(view: &'v View, purpose: &'v ChannelPurpose) -> impl Iterator<Item = &'v Arc<Trunk>> {
+    let (line, pools, payers): (_, &[Name], &[Name]) = match purpose {
+        ChannelPurpose::Admit { from: AttemptTarget::User(user) } => {
+            (view.find_pool(PoolKind::Line, &user.name), &[], &[])
+        }
+        ChannelPurpose::Admit { .. } => (None, &[], &[]),
+        ChannelPurpose::Egress { pools, payers, .. } => (None, pools, payers),
+    };
+    let accounts = purpose.leg().counted_account().into_iter().chain(payers);
+    let of_leg = line.into_iter().chain(pools.iter().filter_map(|name| view.limited(name)));
+    of_leg.chain(accounts.filter_map(|account| view.pool(account)))
+}
+
+/// Adds the pool of an account's paid channels after its total, if the account may burst.
+fn with_paid_pools<'v>(
+    view: &'v View,
+    pools: impl Iterator<Item = &'v Arc<Trunk>>,
+) -> impl Iterator<Item = &'v Arc<Trunk>> {
+    pools.flat_map(|pool| {
+        let paid = pool_of(&pool.name).and_then(|account| view.find_pool(PoolKind::Paid, account));
+        std::iter::once(pool).chain(paid)
+    })
 }
 
 /// The kind of channel request, ingress or egress, which determines the input that reports its refusal to the call.
@@ -103,8 +163,11 @@ pub(crate) enum ChannelDirection {
 impl ChannelDirection {
     /// Like [`Self::input`], for an account's limit, which the CDR must not attribute to the carrier.
     pub(crate) const fn of_account(self, why: ChannelRefusal) -> Input {
-        let is_full = matches!((self, why), (Self::Egress(_), ChannelRefusal::Channels | ChannelRefusal::Rate));
-        self.input(if is_full { ChannelRefusal::AccountLimit } else { why })
+        match (self, why) {
+            (Self::Egress(_), ChannelRefusal::Channels) => self.input(ChannelRefusal::AccountLimit),
+            (Self::Egress(_), ChannelRefusal::Rate) => self.input(ChannelRefusal::AccountRate),
+            _ => self.input(why),
+        }
     }
 
     pub(crate) const fn input(self, why: ChannelRefusal) -> Input {

@@ -193,13 +193,27 @@ impl Trunks {
 
     /// Returns a trunk's runtime state, creating it on first use.
     pub(crate) fn gate(&self, trunk: &Trunk) -> Arc<TrunkRuntime> {
-        if let Some(gate) = self.gates.load().get(&trunk.name) {
-            return Arc::clone(gate);
+        loop {
+            if let Some(gate) = self.known(&trunk.name) {
+                return gate;
+            }
+            self.add_gates(std::iter::once(trunk));
         }
+    }
+
+    /// Creates the runtime state of the trunks that have none. It copies the map once, however many they are.
+    fn add_gates<'t>(&self, trunks: impl Iterator<Item = &'t Trunk>) {
         let _one_at_a_time = self.adding.lock();
-        if let Some(gate) = self.gates.load().get(&trunk.name) {
-            return Arc::clone(gate);
+        let known = self.gates.load();
+        let mut missing = trunks.filter(|trunk| !known.contains_key(&trunk.name)).peekable();
+        if missing.peek().is_some() {
+            let mut gates = FxHashMap::clone(&known);
+            gates.extend(missing.map(|trunk| (Arc::clone(&trunk.name), self.create_gate(trunk))));
+            self.gates.store(Arc::new(gates));
         }
+    }
+
+    fn create_gate(&self, trunk: &Trunk) -> Arc<TrunkRuntime> {
         let gate = Arc::new(TrunkRuntime {
             name: Arc::clone(&trunk.name),
             share: Mutex::new(QuotaShare::new(trunk, &self.cluster)),
@@ -214,9 +228,6 @@ impl Trunks {
             followed: AppliedTrunkConfig::default(),
         });
         configure(&gate, trunk);
-        let mut gates = FxHashMap::clone(&self.gates.load());
-        gates.insert(Arc::clone(&trunk.name), Arc::clone(&gate));
-        self.gates.store(Arc::new(gates));
         gate
     }
 

@@ -125,6 +125,29 @@ pub struct CheckpointExtension {
     pub passed_to_a: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
     #[prost(bytes = "vec", optional, tag = "602")]
     pub passed_to_b: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+    /// The channel limits that the call counts against, besides those of its trunks and accounts.
+    #[prost(message, optional, boxed, tag = "610")]
+    pub pools: ::core::option::Option<::prost::alloc::boxed::Box<StoredPools>>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredPools {
+    #[prost(message, repeated, tag = "1")]
+    pub legs: ::prost::alloc::vec::Vec<StoredLegPool>,
+    /// The accounts for which the call is above their paid channels.
+    #[prost(string, repeated, tag = "2")]
+    pub bursting_accounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of them for which an answered leg has the charge.
+    #[prost(string, repeated, tag = "3")]
+    pub charged_accounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredLegPool {
+    /// The attempt that holds the channel: 0 for the caller, and the highest value for the whole call.
+    #[prost(uint32, tag = "1")]
+    pub attempt: u32,
+    /// The limit, such as `user:alice`.
+    #[prost(string, tag = "2")]
+    pub pool: ::prost::alloc::string::String,
 }
 /// The offer/answer state of one leg.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -19,6 +19,7 @@ pub(crate) mod pairing;
 pub(crate) mod party;
 pub(crate) mod peer;
 pub(crate) mod pending;
+pub(crate) mod pools;
 pub(crate) mod program;
 pub(crate) mod recovery;
 pub(crate) mod reliability;

@@ -230,8 +230,10 @@ pub enum ChannelRefusal {
     NoBooks,
     /// The stream's service accepts no connection.
     NoService,
-    /// An account that pays for the leg or receives it has reached its channel or CPS limit.
+    /// An account that pays for the leg or receives it has reached its channel limit.
     AccountLimit,
+    /// Such an account has reached its CPS limit.
+    AccountRate,
 }
 
 impl Input {

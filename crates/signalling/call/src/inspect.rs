@@ -33,6 +33,27 @@ impl Call {
         self.core.resources.accounts().chain(menus).chain(caller.and_then(|caller| caller.source.origin().account()))
     }
 
+    /// The pools that the call needs besides those of its [`Self::accounts`], possibly repeated.
+    pub fn pools(&self) -> impl Iterator<Item = &Name> {
+        self.core.resources.pools.names()
+    }
+
+    /// Those of [`Self::pools`] in which an attempt needs a channel before it is sent.
+    pub fn pools_for(&self, attempt: u32) -> impl Iterator<Item = &Name> {
+        self.core.resources.pools.names_for(attempt)
+    }
+
+    /// The accounts for which the call is above their paid channels.
+    #[must_use]
+    pub fn bursting_accounts(&self) -> &[Name] {
+        self.core.resources.pools.bursting_accounts()
+    }
+
+    /// Replaces [`Self::bursting_accounts`]. Each pays its `burst_price` from the next answer on.
+    pub fn set_bursting_accounts(&mut self, accounts: Vec<Name>) {
+        self.core.resources.pools.set_bursting_accounts(accounts);
+    }
+
     /// The credit reserved for each leg: attempt number, paying account or bundle, and amount.
     #[must_use]
     pub fn reservations(&self) -> Vec<(u32, Arc<str>, Money)> {

@@ -31,7 +31,7 @@ pub(crate) const fn reason_of(code: u16, q850: u16, is_routed: bool) -> Option<&
         (482 | 483, _) => "loop",
         (488, _) => "media",
         (400 | 420 | 422, _) => "bad_request",
-        (503, 34) if is_routed => "egress_capacity",
+        (503, 34) | (486, 17) if is_routed => "egress_capacity",
         (503, 34) => "channels",
         (503, 42) => "cps",
         (408, _) | (503, 38) => "unreachable",

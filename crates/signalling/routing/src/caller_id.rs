@@ -25,6 +25,11 @@ impl CallerId {
         Self { network, from: in_from, is_asserted: asserted.is_some(), is_withheld: from.is_none() }
     }
 
+    /// Whether the network number or the number in From has this prefix.
+    pub(crate) fn begins_with(self, prefix: Prefix) -> bool {
+        prefix.begins(self.network) || prefix.begins(self.from)
+    }
+
     /// A caller that presents the same number in every header; empty for none.
     #[must_use]
     pub fn presented(number: &str) -> Self {

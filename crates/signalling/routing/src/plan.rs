@@ -15,7 +15,7 @@ mod restrictions;
 
 pub use advice::{PricingAdviceScope, PricingWarning, SameDeckAndPlanCustomers, advice};
 pub use fallback::MissedCallReason;
-pub(crate) use fallback::stands_in;
+pub(crate) use fallback::{list_answering_dids, stands_in};
 pub use forwarders::ForwardingNumber;
 pub(crate) use forwarders::forwarders;
 pub use gate::is_domestic_lrn;
@@ -260,8 +260,8 @@ impl AttemptTarget {
         self.trunk().is_some_and(|trunk| trunk.is_local_party())
     }
 
-    /// The account against whose `channels` a leg to this target counts. Of the local parties rooms and mailboxes
-    /// count, and menus and queues, so that they answer no caller for whom no phone could ring.
+    /// The account against whose `channels` a leg to this target counts. Of the local parties rooms count,
+    /// and menus and queues, so that they answer no caller for whom no phone could ring.
     #[must_use]
     pub fn counted_account(&self) -> Option<&Name> {
         self.as_origin()

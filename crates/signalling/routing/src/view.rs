@@ -8,6 +8,7 @@ mod domains;
 mod fraud;
 mod members;
 mod plans;
+mod pools;
 mod reasons;
 mod screening;
 mod sources;
@@ -20,6 +21,7 @@ pub use domains::AuthDomain;
 use members::AccountIndex;
 pub use members::ExtensionOwner;
 pub(crate) use plans::{MinimumMargin, PlanIndex};
+pub use pools::{PoolKind, pool_of};
 pub(crate) use screening::Screening;
 
 use crate::CallerId;
@@ -62,6 +64,7 @@ pub struct View {
     has_did_blocks: bool,
     trunks: Arc<TrunkIndex>,
     accounts: AccountIndex,
+    pools: pools::PoolIndex,
     /// The suspended accounts. Every attempt is checked against them, and usually there are none.
     suspended: FxHashSet<Name>,
     screening: Arc<Screening>,
@@ -69,20 +72,6 @@ pub struct View {
     /// In a simulation, the start of the past call. It selects time bands and opening hours, but not which rates are in
     /// effect.
     pub(crate) replayed_at: Option<Wall>,
-}
-
-/// The prefix that distinguishes an account's limits from trunk names, which cannot contain a colon.
-const ACCOUNT_LIMITS_KEY_PREFIX: &str = "account:";
-
-/// The name under which an account's channel and CPS limits are enforced, as if the account were a trunk.
-fn pool_name(account: &str) -> Name {
-    [ACCOUNT_LIMITS_KEY_PREFIX, account].concat().into()
-}
-
-/// The inverse of `pool_name`: the account whose channel and CPS limits are enforced under this name.
-#[must_use]
-pub fn pool_of(name: &str) -> Option<&str> {
-    name.strip_prefix(ACCOUNT_LIMITS_KEY_PREFIX)
 }
 
 fn suspended(tables: &Tables) -> FxHashSet<Name> {
@@ -119,6 +108,7 @@ impl View {
             by_health: false,
             trunks: Arc::new(TrunkIndex::build(tables)),
             accounts: AccountIndex::default().updated(&Tables::default(), tables),
+            pools: pools::PoolIndex::default().updated(&Tables::default(), tables),
             suspended: suspended(tables),
             has_did_blocks: tables.numbers().find(schema::tables::IndexTerm::OpenLength).next().is_some(),
             screening: Arc::new(Screening::build(tables)),
@@ -152,6 +142,7 @@ impl View {
             by_health: false,
             trunks: touched.keep(Kind::Trunk, &previous.trunks, || TrunkIndex::build(tables)),
             accounts: previous.accounts.updated(&previous.tables, tables),
+            pools: previous.pools.updated(&previous.tables, tables),
             suspended: suspended(tables),
             has_did_blocks: tables.numbers().find(schema::tables::IndexTerm::OpenLength).next().is_some(),
             screening: touched.keep(Kind::Screen, &previous.screening, || Screening::build(tables)),
@@ -214,24 +205,6 @@ impl View {
     /// All trunks by name.
     pub fn trunks(&self) -> impl Iterator<Item = &Arc<Trunk>> {
         self.tables.trunks().values()
-    }
-
-    /// An account's limits across all its trunks and SIP users, as a pseudo-trunk with no other settings; `None` if it
-    /// has no limits.
-    #[must_use]
-    pub fn pool(&self, account: &str) -> Option<&Arc<Trunk>> {
-        self.accounts.pools.get(account)
-    }
-
-    /// One pseudo-trunk per account with channel or CPS limits, which holds only those limits.
-    pub fn pools(&self) -> impl Iterator<Item = &Arc<Trunk>> {
-        self.accounts.pools.values()
-    }
-
-    /// The trunk with this name, or the pseudo-trunk that holds an account's channel and CPS limits.
-    #[must_use]
-    pub fn limited(&self, name: &str) -> Option<&Arc<Trunk>> {
-        pool_of(name).map_or_else(|| self.trunk(name), |account| self.pool(account))
     }
 
     /// The trunks of the most specific CIDR block containing `source`. Several may share a block and be distinguished

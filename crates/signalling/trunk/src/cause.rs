@@ -10,6 +10,10 @@ use crate::gateway::GatewayRequestOutcome;
 use routing::MissedCallReason;
 use std::time::Duration;
 
+/// The responses with which a PBX refuses its provider rather than one caller: its credentials, its address, or the form
+/// or media of its requests.
+const PROVIDER_REFUSAL_CODES: [u16; 12] = [400, 401, 403, 405, 406, 407, 415, 416, 420, 421, 488, 606];
+
 /// How an attempt failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AttemptFailure {
@@ -28,6 +32,8 @@ pub enum AttemptFailure {
     Tls(&'static str),
     /// The trunk has no free channel or is over its rate; nothing was sent.
     Capacity,
+    /// All channels that the called customer has bought are in use; nothing was sent.
+    CustomerFull,
     /// The offer has no codec that the trunk allows; nothing was sent.
     Unfit,
     /// The target is not registered, or has disappeared without unregistering.
@@ -42,6 +48,7 @@ impl AttemptFailure {
             Self::Response { code, .. } => code,
             Self::Timeout => 408,
             Self::Transport | Self::Tls(_) | Self::Capacity => 503,
+            Self::CustomerFull => 486,
             Self::Unfit => 488,
             Self::Absent => 480,
         }
@@ -56,6 +63,7 @@ impl AttemptFailure {
             Self::Timeout => 102,
             Self::Transport | Self::Tls(_) => 38,
             Self::Capacity => 34,
+            Self::CustomerFull => 17,
             Self::Unfit => 65,
             Self::Absent => 20,
         }
@@ -72,6 +80,7 @@ impl AttemptFailure {
             Self::Transport => (503, "the carrier could not be reached"),
             Self::Tls(reason) => (503, reason),
             Self::Capacity => (503, "no channel free on the carrier's trunk"),
+            Self::CustomerFull => (486, "account limit reached"),
             Self::Unfit => (488, "no codec in common"),
             Self::Absent => (480, "not registered"),
         };
@@ -84,7 +93,7 @@ impl AttemptFailure {
         match self {
             Self::Response { code, .. } => Some(GatewayRequestOutcome::of(code, retry_after)),
             Self::Timeout | Self::Transport | Self::Tls(_) => Some(GatewayRequestOutcome::Silence),
-            Self::Capacity | Self::Unfit | Self::Absent => None,
+            Self::Capacity | Self::CustomerFull | Self::Unfit | Self::Absent => None,
         }
     }
 
@@ -95,6 +104,8 @@ impl AttemptFailure {
     pub fn reroutes(self, reroute: &[u16], rang: bool) -> bool {
         match self {
             Self::Timeout | Self::Transport | Self::Tls(_) | Self::Capacity | Self::Unfit | Self::Absent => true,
+            // The customer may have another trunk.
+            Self::CustomerFull => true,
             Self::Response { code: 401 | 407, .. } => true,
             Self::Response { code, q850 } => meant(code, q850, rang).is_some_and(|code| reroute.contains(&code)),
         }
@@ -110,13 +121,6 @@ impl AttemptFailure {
         !is_of_callee(code) && meant(code, q850, rang).is_some_and(|meant| !is_of_callee(meant))
     }
 
-    /// Whether the callee was unreachable or did not answer, which triggers a DID's `on_failure`. Busy and declined
-    /// calls count as reached.
-    #[must_use]
-    pub fn is_missed(self, rang: bool) -> bool {
-        matches!(self.missed(rang), Some(MissedCallReason::NoAnswer | MissedCallReason::Unreachable))
-    }
-
     /// Whether the failure concerns the callee or called number, rather than only the carrier.
     #[must_use]
     pub fn is_callee_specific(self) -> bool {
@@ -124,6 +128,7 @@ impl AttemptFailure {
             Self::Response { code, q850 } => {
                 meant(code, q850, false).is_none_or(|code| matches!(code, 402..=406 | 409..=481 | 483..=499 | 600..))
             }
+            Self::CustomerFull => true,
             Self::Timeout | Self::Transport | Self::Tls(_) | Self::Capacity | Self::Unfit | Self::Absent => false,
         }
     }
@@ -135,12 +140,14 @@ impl AttemptFailure {
             Self::Timeout | Self::Transport | Self::Tls(_) | Self::Capacity | Self::Unfit | Self::Absent => {
                 Some(MissedCallReason::Unreachable)
             }
+            Self::CustomerFull => Some(MissedCallReason::Busy),
             // Subscriber absent.
             Self::Response { q850: Some(20), .. } => Some(MissedCallReason::Unreachable),
             Self::Response { code, q850 } => match meant(code, q850, rang) {
                 None => Some(MissedCallReason::NoAnswer),
                 Some(486 | 600 | 603) => Some(MissedCallReason::Busy),
                 Some(404 | 408 | 410 | 480 | 500..=599) => Some(MissedCallReason::Unreachable),
+                Some(_) if !rang && PROVIDER_REFUSAL_CODES.contains(&code) => Some(MissedCallReason::Unreachable),
                 Some(_) => None,
             },
         }
@@ -310,7 +317,13 @@ mod tests {
             (response(480), false, Some(MissedCallReason::Unreachable)),
             (AttemptFailure::Absent, false, Some(MissedCallReason::Unreachable)),
             (AttemptFailure::Timeout, false, Some(MissedCallReason::Unreachable)),
-            (response(403), false, None),
+            (AttemptFailure::CustomerFull, false, Some(MissedCallReason::Busy)),
+            (response(401), false, Some(MissedCallReason::Unreachable)),
+            (cause(403, 21), false, Some(MissedCallReason::Unreachable)),
+            (cause(403, 17), false, Some(MissedCallReason::Busy)),
+            (cause(402, 21), false, None),
+            (response(433), false, None),
+            (response(403), true, None),
             (response(488), true, None),
         ] {
             assert_eq!(failure.missed(rang), why, "{failure:?} {rang}");
@@ -327,21 +340,6 @@ mod tests {
         let trouble = [AttemptFailure::Timeout, AttemptFailure::Capacity, response(503), response(408), response(407)];
         for failure in trouble.into_iter().chain([AttemptFailure::Response { code: 404, q850: Some(34) }]) {
             assert!(!failure.is_callee_specific(), "{failure:?}");
-        }
-    }
-
-    #[test]
-    fn fallback_applies_only_if_the_callee_was_not_reached() {
-        for missed in [
-            AttemptFailure::Absent,
-            AttemptFailure::Response { code: 480, q850: Some(19) },
-            response(404),
-            response(503),
-        ] {
-            assert!(missed.is_missed(true), "{missed:?}");
-        }
-        for reached in [response(486), response(603), AttemptFailure::Response { code: 480, q850: Some(17) }] {
-            assert!(!reached.is_missed(true), "{reached:?}");
         }
     }
 

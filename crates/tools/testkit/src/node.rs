@@ -347,6 +347,10 @@ impl Node {
             }
             let answer = self.perform_one(now, net, effect, &mut ended);
             if let Some(input) = answer {
+                if !self.policy.bursting.is_empty() {
+                    self.calls[at]
+                        .set_bursting_accounts(self.policy.bursting.iter().map(|name| (*name).into()).collect());
+                }
                 let cx = NodeContext { view: &self.view, settings: &self.settings, locals: &self.locals };
                 self.calls[at].handle_input(&cx, now, input);
             }

@@ -7,6 +7,7 @@ use crate::credit::calendar::Day;
 use crate::credit::money::Money;
 use crate::credit::request::{BalanceAndDailyAmounts, CreditRequest, CreditStanding, NodeRun};
 use crate::credit::terms::CreditTerms;
+use crate::credit::undue::UndueFees;
 use schema::Account;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -77,6 +78,9 @@ pub struct AccountBook {
     recall: u64,
     #[serde(rename = "purses")]
     allocations: Vec<NodeCreditAllocation>,
+    /// The fees in `paid` that do not yet count against the credit limit.
+    #[serde(skip_serializing_if = "UndueFees::is_empty")]
+    pub(crate) undue: UndueFees,
 }
 
 /// The credit allocated to one node process (run).
@@ -175,6 +179,17 @@ impl AccountBook {
     #[must_use]
     pub fn balance(&self) -> Money {
         self.opening() + self.paid - self.charged
+    }
+
+    /// The fees in the balance that do not yet count against the credit limit.
+    #[must_use]
+    pub fn undue_fees(&self) -> Money {
+        self.undue.sum()
+    }
+
+    pub(crate) fn remove_paid_fees(&mut self) {
+        let balance = self.balance();
+        self.undue.remove_paid(balance);
     }
 
     /// Whether the account has ever been funded, even by an opening balance of zero.

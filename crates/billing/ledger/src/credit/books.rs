@@ -129,13 +129,25 @@ impl AccountBooks {
         self.books.values().any(|book| book.has_lent(node, &runs))
     }
 
-    /// An account's credit limits.
+    /// An account's credit limits. Fees that are not yet due extend the limit on its balance.
     #[must_use]
     pub fn terms(&self, account: &Account) -> CreditTerms {
-        CreditTerms::of(
-            account,
-            account.balance.is_some() || self.book(&account.name).is_some_and(AccountBook::is_open),
-        )
+        let book = self.book(&account.name);
+        let is_open = account.balance.is_some() || account.product.is_some() || book.is_some_and(AccountBook::is_open);
+        let mut terms = CreditTerms::of(account, is_open);
+        if let (Some(credit), Some(book)) = (&mut terms.credit, book)
+            && account.defers_fees()
+        {
+            *credit += book.undue_fees();
+        }
+        terms
+    }
+
+    /// Whether an account's posted balance leaves it any credit.
+    #[must_use]
+    pub fn has_credit(&self, account: &Account) -> bool {
+        let balance = self.book(&account.name).map_or_else(|| opened(account).balance(), AccountBook::balance);
+        self.terms(account).credit.is_none_or(|credit| balance + credit > Money::ZERO)
     }
 
     /// An account's ledger state as seen by one node process.

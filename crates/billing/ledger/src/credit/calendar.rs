@@ -29,6 +29,12 @@ impl Day {
         Self(first)..Self(first + i32::from(date.days_in_month()))
     }
 
+    /// The twelve months that begin on this day. Those from 29 February end before 28 February.
+    #[must_use]
+    pub fn year_from(self) -> Range<Self> {
+        self..Self(number(self.date().saturating_add(jiff::Span::new().years(1))))
+    }
+
     fn date(self) -> Date {
         EPOCH.saturating_add(jiff::SignedDuration::from_hours(i64::from(self.0) * 24))
     }

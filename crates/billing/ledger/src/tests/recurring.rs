@@ -173,3 +173,93 @@ fn restore_continues_fees_and_bundles_whatever_the_new_cluster_has_posted() {
         assert_eq!(new.world.balance("acme"), "-61.000000", "two months of 31.00, and ten minutes of 0.10");
     }
 }
+
+/// An office whose only account, `firm`, has these keys.
+fn firm(keys: &str) -> Office {
+    let mut office = Office { world: World::new(""), ..Office::new() };
+    office.rows(&format!("[[account]]\nname = 'firm'\ncurrency = 'EUR'\n{keys}"));
+    office
+}
+
+#[test]
+fn dated_price_is_prorated_even_if_the_cluster_was_down_on_that_day() {
+    let mut office =
+        firm("fee = [{ name = 'f', amount = '31', price_changes = [{ from = '2027-01-22', amount = '62' }] }]");
+    office.renew(at("2027-01-01", 0));
+    let upcoming = office.world.ledger.upcoming_fees("firm");
+    assert_eq!(upcoming[..2], [(day("2027-01-22"), Money(10_000_000)), (day("2027-02-01"), Money(62_000_000))]);
+    office.renew(at("2027-02-03", 0));
+    assert_eq!(
+        office.listed("firm"),
+        ["2027-01-01 -31.00", "2027-01-22 10.00", "2027-01-22 -20.00", "2027-02-01 -62.00"]
+    );
+}
+
+#[test]
+fn yearly_fee_keeps_its_price_until_the_anniversary_and_is_refunded_by_the_day() {
+    let fee =
+        "{ name = 'f', amount = '365', every = 'year', price_changes = [{ from = '2027-06-01', amount = '732' }] }";
+    let mut office = firm(&format!("fee = [{fee}]"));
+    for date in ["2027-01-10", "2027-06-01", "2028-01-09", "2028-01-10"] {
+        office.renew(at(date, 0));
+    }
+    office.rows("[[account]]\nname = 'firm'\ncurrency = 'EUR'");
+    office.renew(at("2028-12-31", 0));
+    assert_eq!(office.listed("firm"), ["2027-01-10 -365.00", "2028-01-10 -732.00", "2028-12-31 20.00"]);
+}
+
+#[test]
+fn deferred_fees_use_credit_only_once_they_are_due() {
+    let mut office = firm("credit_limit = '100'\ndefer_fees = true\nfee = [{ name = 'f', amount = '300' }]");
+    let credit_left = |office: &Office| {
+        let (books, account) = (office.world.ledger.books(), office.world.tables.accounts().get("firm").unwrap());
+        shown(books.book("firm").unwrap().balance() + books.terms(account).credit.unwrap(), None)
+    };
+    for date in ["2027-01-01", "2027-02-01", "2027-03-02"] {
+        office.renew(at(date, 0));
+        assert_eq!(credit_left(&office), "100.00", "{date}");
+    }
+    assert_eq!(office.world.ledger.upcoming_fees("firm")[0], (day("2027-03-03"), Money(300_000_000)));
+    office.renew(at("2027-03-03", 0));
+    assert_eq!(credit_left(&office), "-200.00", "January's invoice is 30 days old");
+    office.world.make(&Change::Pay(payment("firm", "January and February", 600_000_000)));
+    assert_eq!(credit_left(&office), "100.00", "paying early does not raise the limit");
+}
+
+/// The oracle accrues each day's share of the fees that are in force, without periods, renewals or refunds.
+#[test]
+fn fees_through_changes_of_product_equal_their_daily_shares() {
+    const PRODUCTS: &str = "product = [
+      { name = 'p0', fee = [{ name = 'f', per = 'channel', amount = '15', price_changes = [{ from = '2027-05-17', amount = '17' }] }] },
+      { name = 'p1', fee = [{ name = 'f', amount = '40' }, { name = 'y', per = 'channel', amount = '73', every = 'year' }] },
+    ]\n";
+    for seed in 1..40_u64 {
+        let (mut office, mut random) = (firm(""), seed);
+        let (mut terms, mut expected) = ((0, 1_u32), 0.0);
+        // All years that begin within one of these spans are equally long.
+        let (first, end, year_days) =
+            if seed % 2 == 0 { ("2026-03-01", "2027-02-27", 365.0) } else { ("2027-04-05", "2027-07-14", 366.0) };
+        let days = day(first).0..day(end).0;
+        for today in days.clone().map(Day) {
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            if today.0 == days.start || (random >> 40) % 12 == 0 {
+                terms = ((random >> 50) % 2, 1 + (random >> 58) as u32);
+                let (product, channels) = terms;
+                office.rows(&format!(
+                    "{PRODUCTS}account = [{{ name = 'firm', currency = 'EUR', product = 'p{product}', channels = {channels} }}]"
+                ));
+            }
+            office.renew(at(&today.to_string(), 12));
+            let (month_days, channels) = (f64::from(today.month().end.0 - today.month().start.0), f64::from(terms.1));
+            expected += match terms.0 {
+                0 if today < day("2027-05-17") => 15.0 * channels / month_days,
+                0 => 17.0 * channels / month_days,
+                _ => 40.0 / month_days + 73.0 * channels / year_days,
+            };
+        }
+        office.rows("[[account]]\nname = 'firm'\ncurrency = 'EUR'");
+        office.renew(at(&Day(days.end).to_string(), 12));
+        let charged = -office.world.ledger.books().book("firm").unwrap().balance().0 as f64 / 1e6;
+        assert!((charged - expected).abs() < 0.0001, "seed {seed}: {charged} instead of {expected}");
+    }
+}

@@ -116,7 +116,10 @@ impl ReconciliationPartner {
 
     fn charges(&self, row: &Cdr) -> Vec<Charge> {
         match self {
-            Self::Payer(name) => row.charges().filter(|it| it.pays() && it.account == *name).collect(),
+            // A burst charge is not a call of its own, which the other side's CDRs could list.
+            Self::Payer(name) => {
+                row.charges().filter(|it| it.pays() && it.role != ChargeRole::Burst && it.account == *name).collect()
+            }
             Self::Vendor(name) => row.charges().filter(|it| !it.pays() && it.account == *name).collect(),
             Self::Carrier(_) => row.buy_charge().into_iter().collect(),
         }

@@ -186,7 +186,7 @@ fn read_rebase(rebase: ImportRebase) -> Result<ImportRebaseConditions, String> {
 }
 
 fn write_document(document: &Document) -> Result<proto::SourceDocument, TableStoreError> {
-    let PortableDocument { rows, marks, kinds, decks_kept } = document.into();
+    let PortableDocument { rows, marks, kinds, decks_kept, overwrites } = document.into();
     let rows = rows.into_iter().map(|(row, SourceLine { file, line })| {
         Ok(proto::SourceRow { row: json_fields::write(&row)?, file: file.display().to_string(), line })
     });
@@ -199,6 +199,7 @@ fn write_document(document: &Document) -> Result<proto::SourceDocument, TableSto
         fields: fields.collect::<Result<_, TableStoreError>>()?,
         tables: kinds,
         decks_kept: decks_kept.iter().map(ToString::to_string).collect(),
+        overwrites,
     })
 }
 
@@ -214,6 +215,7 @@ fn read_document(wire: proto::SourceDocument) -> Result<Document, String> {
         marks: marks.collect::<Result<_, String>>()?,
         kinds: wire.tables,
         decks_kept: wire.decks_kept.into_iter().map(Into::into).collect(),
+        overwrites: wire.overwrites,
     }))
 }
 

@@ -26,6 +26,14 @@ impl Handle {
         Ok(tables)
     }
 
+    /// The rows that a revision changed or deleted, as they were before it. Blocks.
+    ///
+    /// # Errors
+    /// [`TableStoreError::NoRevision`], or the history cannot be read.
+    pub fn read_replaced_rows(&self, revision: Revision) -> Result<Vec<schema::Row>, TableStoreError> {
+        Ok(self.shared.core.replica.inverse(revision, self.revision())?.put)
+    }
+
     /// Reverts the rows that a revision changed, as a new revision, or reports the diff in a dry run. With `expect`,
     /// the tables must be at that revision.
     ///
@@ -79,7 +87,7 @@ fn back(replica: &Replica, view: &View, revision: Revision) -> Result<Change, Ta
     if !found.is_empty() {
         return Err(alone(format!("its rows have changed since:\n{}", found.join("\n"))));
     }
-    let change = now.with_profiles(change).map_err(TableStoreError::Refused)?;
+    let change = now.with_inherited_keys(change).map_err(TableStoreError::Refused)?;
     if limits::length(&change) > limits::MAX_ENTRY_BYTES {
         return Err(alone("it has changed too many rows".to_owned()));
     }

@@ -4,7 +4,7 @@ use super::packed::PackedFields;
 use crate::currency;
 use crate::list::{ChangeSummary, ImportList, InterpretationReport, SampleRow};
 use rust_decimal::Decimal;
-use schema::resource::{EditAction, RiskyEditOptIns, RowEdit, RowEdits};
+use schema::resource::{ChangeKeeper, EditAction, RiskyEditOptIns, RowEdit, RowEdits};
 use schema::{Change, Error, Kind, Row, RowKey, SourceLine, Tables};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -225,6 +225,28 @@ impl ImportList for ResolvedTableChange {
 
     fn report(&self) -> &InterpretationReport {
         &self.report
+    }
+
+    fn keep_changes(&mut self, tables: &Tables, keeper: &mut ChangeKeeper<'_>) -> Result<(), Error> {
+        let mut has_kept = false;
+        for row in &self.change.put {
+            let merged = keeper.merge_imported(row)?;
+            if merged == *row {
+                continue;
+            }
+            has_kept = true;
+            if tables.get(&row.key()).as_ref() == Some(&merged) {
+                self.summary.changed = self.summary.changed.saturating_sub(1);
+                self.summary.same += 1;
+            }
+            self.after.put(merged);
+        }
+        if has_kept {
+            self.after.validate_since(tables).map_err(|mut errors| errors.swap_remove(0))?;
+            self.change = tables.diff(&self.after);
+            self.report.warnings = tables.losses(&self.after);
+        }
+        Ok(())
     }
 
     /// The lines of the change show the rows instead.

@@ -69,6 +69,7 @@ fn differences(was: &[ExportSection], now: &[ExportSection]) -> Vec<String> {
     let mut names: Vec<&'static str> = now.iter().map(|section| section.name).collect();
     names.extend(was.iter().map(|section| section.name).filter(|name| !now.iter().any(|now| now.name == *name)));
     let mut lines = Vec::new();
+    let mut records = Vec::new();
     for name in names {
         let (was, now) = (find(was, name), find(now, name));
         let mut keys: Vec<_> = now.into_iter().flat_map(|section| &section.keys).map(|entry| entry.key).collect();
@@ -83,7 +84,9 @@ fn differences(was: &[ExportSection], now: &[ExportSection]) -> Vec<String> {
                 let show =
                     |entry: Option<&TomlOutputEntry>| entry.map_or("(none)".into(), |entry| shortened(&entry.masked));
                 let (was, now) = (show(was), show(now));
-                lines.push(if is_secret {
+                let is_record = crate::rows::FieldWriters::RECORD_KEYS.contains(&key) || key == "saved_settings";
+                let list = if is_record { &mut records } else { &mut lines };
+                list.push(if is_secret {
                     format!("{path} (secret) changed")
                 } else {
                     format!("{path} {was} -> {now}")
@@ -91,7 +94,8 @@ fn differences(was: &[ExportSection], now: &[ExportSection]) -> Vec<String> {
             }
         }
     }
-    lines
+    // The keys that Tandem maintains are shown only if nothing else explains the change.
+    if lines.is_empty() { records } else { lines }
 }
 
 /// Truncates a value for display, because a blocklist may have a million numbers.

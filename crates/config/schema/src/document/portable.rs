@@ -20,6 +20,9 @@ pub struct PortableDocument {
     pub kinds: Vec<String>,
     /// The decks that are listed without rates.
     pub decks_kept: Vec<Name>,
+    /// See [`Document::overwrites`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overwrites: bool,
 }
 
 impl Serialize for Document {
@@ -42,6 +45,7 @@ impl From<&Document> for PortableDocument {
             marks,
             kinds: document.kinds.iter().map(|kind| kind.as_str().to_owned()).collect(),
             decks_kept: document.decks_kept.iter().cloned().collect(),
+            overwrites: document.overwrites,
         }
     }
 }
@@ -53,11 +57,12 @@ impl<'de> Deserialize<'de> for Document {
 }
 
 impl From<PortableDocument> for Document {
-    fn from(PortableDocument { rows, marks, kinds, decks_kept }: PortableDocument) -> Self {
+    fn from(PortableDocument { rows, marks, kinds, decks_kept, overwrites }: PortableDocument) -> Self {
         let mut document = Self {
             // Skip tables that this version does not know; they have no rows here either.
             kinds: kinds.iter().filter_map(|word| Kind::of_word(word)).collect(),
             decks_kept: decks_kept.into_iter().collect(),
+            overwrites,
             ..Self::default()
         };
         let mut marks: FxHashMap<RowKey, Vec<(String, u32)>> = marks.into_iter().collect();

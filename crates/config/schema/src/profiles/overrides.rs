@@ -1,8 +1,9 @@
 //! Separates the keys that a trunk sets itself from those that it inherits.
 
-use super::{TRUNK_PROFILE_KEY_PATHS, get, is_unset, remove, set_if_absent};
+use super::TRUNK_PROFILE_KEY_PATHS;
 use crate::column::output::TomlRowOutput;
 use crate::column::{Column, CustomerAccess};
+use crate::json_path::{get, is_unset, remove, set_if_absent};
 use crate::row::{Kind, Row};
 use crate::rows::Trunk;
 use crate::tables::Tables;
@@ -33,12 +34,19 @@ fn remove_empty_tables(row: &mut Value) {
 }
 
 impl Row {
-    /// The keys to export, if the row is a trunk with a profile.
+    /// The keys to export, if the row is a trunk with a profile or an account with a product.
     pub(crate) fn own_output(&self) -> Option<TomlRowOutput> {
-        let Self::Trunk(trunk) = self else { return None };
-        trunk.profile.as_ref()?;
-        let (section, mut output) = (Kind::Trunk.section(), TomlRowOutput::default());
-        section.write_json(&own_keys(trunk), &mut output);
+        let keys = if let Self::Trunk(trunk) = self {
+            trunk.profile.as_ref()?;
+            own_keys(trunk)
+        } else if let Self::Account(account) = self {
+            crate::products::own_keys(account)?
+        } else {
+            return None;
+        };
+        let section = self.key().kind().section();
+        let mut output = TomlRowOutput::default();
+        section.write_json(&keys, &mut output);
         section.sort(&mut output);
         Some(output)
     }

@@ -6,7 +6,7 @@ use super::{Audience, EditError, EditErrorCode, MASKED_DESTINATION};
 use crate::column::ReferenceKind;
 use crate::column::value::split_host_port;
 use crate::row::Row;
-use crate::rows::{Destination, Ingress, Number, User};
+use crate::rows::{Account, Destination, Ingress, Location, Number, User};
 use crate::tables::Tables;
 use crate::version_gate::VersionGate;
 use placement::Cluster;
@@ -34,6 +34,11 @@ impl CustomerEditContext {
         let hosts = cluster.members().values().flat_map(|member| member.sip.iter().chain([&member.mesh]));
         let addresses = hosts.filter_map(|host| split_host_port(host)?.0.parse::<IpAddr>().ok());
         Self { addresses: addresses.chain(local.iter().copied()).collect(), withheld: VersionGate::from(cluster) }
+    }
+
+    /// Whether all nodes can store who has set a key.
+    pub(super) fn records_writers(&self) -> bool {
+        self.withheld.is_empty() || !self.withheld.has("set_by_customer")
     }
 }
 
@@ -92,7 +97,13 @@ impl Tables {
             }
         }
         self.check_destinations(was, now)?;
+        if was.and_then(Row::location).is_some() && now.location().is_none() {
+            return Err(vec![
+                forbidden("a customer may correct an emergency address, but not remove it").field("location"),
+            ]);
+        }
         match (was, now) {
+            (Some(Row::Account(was)), Row::Account(account)) => check_channels(was, account).map(|()| now.clone()),
             (Some(Row::Number(was)), Row::Number(now)) => Ok(Row::Number(self.forwarded(was, now, nodes).into())),
             (Some(Row::Trunk(was)), Row::Trunk(now)) => match self.override_forbidden_to_customer(was, now) {
                 Some(path) => Err(vec![forbidden(format!("a customer may not change `{path}`")).field(path)]),
@@ -186,6 +197,32 @@ impl Tables {
     }
 }
 
+impl Row {
+    /// The row's own emergency address.
+    #[must_use]
+    #[allow(clippy::wildcard_enum_match_arm, reason = "other tables do not have the column")]
+    pub fn location(&self) -> Option<&Location> {
+        match self {
+            Self::Account(row) => row.location.as_deref(),
+            Self::Trunk(row) => row.location.as_deref(),
+            Self::User(row) => row.location.as_deref(),
+            Self::Number(row) => row.location.as_deref(),
+            _ => None,
+        }
+    }
+}
+
+/// Checks that the channels which a customer chooses are within the range that its provider allows.
+fn check_channels(was: &Account, now: &Account) -> Result<(), Vec<EditError>> {
+    let rights = was.rights();
+    let allowed = rights.min_channels.max(1)..=rights.max_channels;
+    if now.channels == was.channels || allowed.contains(&now.channels) {
+        return Ok(());
+    }
+    let what = format!("your account can have {} to {} channels", allowed.start(), allowed.end());
+    Err(vec![forbidden(what).field("channels")])
+}
+
 /// Whether a user's name could pass for a phone number. Without a domain, it begins with its account's name.
 fn resembles_number(user: &User) -> bool {
     let chosen = user.login().rsplit('.').next().filter(|_| user.domain().is_none());
@@ -195,6 +232,7 @@ fn resembles_number(user: &User) -> bool {
 #[allow(clippy::wildcard_enum_match_arm, reason = "a customer can set no destination in other tables")]
 fn destinations(row: &Row) -> Vec<(&'static str, &Destination)> {
     match row {
+        Row::Account(row) => row.divert.iter().map(|to| ("divert", to)).collect(),
         Row::Number(row) => row.destinations().collect(),
         Row::User(row) => row.destinations().collect(),
         Row::Group(row) => row.destinations().collect(),

@@ -1,6 +1,8 @@
 //! Creates, patches and deletes single rows. All edits of a request become one change, or none.
 
+mod caller_ids;
 mod life_cycle;
+mod reopening;
 mod schedule;
 
 use super::customer::{CustomerEditContext, changed_by_provider};
@@ -164,7 +166,7 @@ impl RowEdits {
             refusals.into_iter().map(of_edit).collect::<Vec<_>>()
         };
         life_cycle::follow(before, &mut after, nodes).map_err(placed)?;
-        let faults = after.follow_profiles(before).err().unwrap_or_else(|| after.faults_since(before));
+        let faults = after.inherit_keys(before).err().unwrap_or_else(|| after.faults_since(before));
         if !faults.is_empty() {
             return Err(placed(faults.into_iter().map(|fault| self.refusal(before, &after, fault)).collect()));
         }
@@ -230,7 +232,7 @@ impl RowEdits {
             EditAction::Entries { field, add, remove, .. } => {
                 self.patch(tables, &was, &patch::of_entries(&was.to_full_json(), field, add, remove), nodes)
             }
-            EditAction::Delete { cascade, .. } => self.delete(tables, key, *cascade),
+            EditAction::Delete { cascade, .. } => self.delete(tables, &was, *cascade, nodes),
             EditAction::Create { .. } => Ok(()),
         };
         done.map(|()| key.clone()).map_err(|all| all.into_iter().map(|refusal| refusal.of_row(key)).collect())
@@ -298,7 +300,7 @@ impl RowEdits {
         if let Some(above) = above.filter(|above| tables.get(above).is_none()) {
             return Err(vec![EditError::not_found(&above)]);
         }
-        let rows = self.created(tables, kind, parent, row)?;
+        let mut rows = self.created(tables, kind, parent, row)?;
         let new = rows.first().ok_or_else(|| {
             vec![EditError::new(EditErrorCode::Invalid, "the request contains no row", "send its fields")]
         })?;
@@ -319,6 +321,9 @@ impl RowEdits {
         }
         if self.audience.is_customer() {
             tables.changed_by_customer(None, new, nodes)?;
+            if nodes.records_writers() {
+                rows[0].record_writer(&json!({}), true);
+            }
         }
         rows.into_iter().for_each(|row| tables.put(row));
         Ok(key)
@@ -347,9 +352,7 @@ impl RowEdits {
             tables.unmask(was, &self.audience, &mut new);
             self.check_before_parsing(tables, kind, old.clone(), new.clone())?;
         }
-        if let Row::Trunk(trunk) = was {
-            trunk.remove_inherited(&old, patch, self.audience.is_customer(), &mut new);
-        }
+        was.remove_inherited(&old, patch, self.audience.is_customer(), &mut new);
         let mut rows = read(tables, kind, key.parent(), new)?;
         let Some(now) = rows.first_mut().filter(|now| now.key() == key) else {
             let field =
@@ -373,6 +376,9 @@ impl RowEdits {
             *now = tables.changed_by_customer(Some(was), now, nodes)?;
         } else {
             *now = changed_by_provider(was, now, nodes);
+        }
+        if nodes.records_writers() {
+            now.record_writer(&old, self.audience.is_customer());
         }
         if kind.child().is_some_and(|child| patch.get(child.as_str()).is_some()) {
             tables.delete(&key);
@@ -407,15 +413,17 @@ impl RowEdits {
         }
     }
 
-    fn delete(&self, tables: &mut Tables, key: &RowKey, cascade: bool) -> EditResult<()> {
+    fn delete(&self, tables: &mut Tables, row: &Row, cascade: bool, nodes: &CustomerEditContext) -> EditResult<()> {
+        let key = &row.key();
         if !self.audience.manages(tables, key.kind()) {
             return Err(vec![forbidden(format!("your account may not delete {}", key.kind().plural()))]);
         }
-        if let Some(row @ Row::User(_)) = tables.get(key).filter(|_| self.audience.is_customer()) {
+        if self.audience.is_customer() && key.kind() == Kind::User {
             // Otherwise the customer could shed the provider's limits by adding the phone again.
             let fields = row.to_public_json();
             let harmless = ["name", "account", "external_id", "location", "numbering"];
-            let bare = harmless.into_iter().filter_map(|key| Some((key, fields.get(key)?.clone()))).collect();
+            let harmless = harmless.into_iter().chain(crate::rows::FieldWriters::RECORD_KEYS);
+            let bare = harmless.filter_map(|key| Some((key, fields.get(key)?.clone()))).collect();
             self.check_before_parsing(tables, Kind::User, bare, fields)
                 .map_err(|_| vec![forbidden("this phone has settings that only your provider may remove")])?;
         }
@@ -424,6 +432,9 @@ impl RowEdits {
             let rows = kinds.flat_map(|kind| tables.list((kind, None), None, (Some(account), None)));
             let keys: Vec<RowKey> = rows.map(|row| row.key()).collect();
             keys.iter().for_each(|key| tables.delete(key));
+        }
+        if self.audience.is_customer() && nodes.records_writers() {
+            tables.record_deletion(row);
         }
         tables.delete(key);
         Ok(())
@@ -465,6 +476,24 @@ impl RowEdits {
     }
 }
 
+impl Row {
+    /// Reduces `new`, which is the row's JSON `old` with `patch` applied, to the keys that it does not inherit from a
+    /// profile or product.
+    pub(super) fn remove_inherited(&self, old: &Value, patch: &Value, by_customer: bool, new: &mut Value) {
+        if let Self::Trunk(trunk) = self {
+            trunk.remove_inherited(old, patch, by_customer, new);
+        } else if let Self::Account(account) = self {
+            account.remove_inherited(old, patch, by_customer, new);
+        }
+    }
+}
+
+/// Reads a row of a table without nested rows, and returns the first error.
+pub(super) fn read_edited_row(tables: &Tables, kind: Kind, fields: Value) -> Result<Row, EditError> {
+    let mut rows = read(tables, kind, None, fields).map_err(|mut refusals| refusals.swap_remove(0))?;
+    Ok(rows.swap_remove(0))
+}
+
 /// Whether a new password changes this field too.
 fn follows_password(kind: Kind, field: &str) -> bool {
     PASSWORD_HASH_FIELDS.contains(&field) || (kind == Kind::User && field == "realm")
@@ -490,8 +519,8 @@ fn hash_device_passwords(tables: &Tables, user: &mut Value) {
     }
 }
 
-/// Reads a row. The password of a user in a SIP domain is hashed for its account's realm, and a trunk is
-/// merged with its profile.
+/// Reads a row. The password of a user in a SIP domain is hashed for its account's realm, a trunk is
+/// merged with its profile, and an account with its product.
 fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> EditResult<Vec<Row>> {
     let is_in_domain = kind == Kind::User && row["name"].as_str().is_some_and(|name| name.contains('@'));
     if is_in_domain
@@ -506,7 +535,15 @@ fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> E
     }
     let refusal =
         |json::JsonRowError { field, what, hint }| EditError::new(EditErrorCode::Invalid, what, hint).field(field);
-    let merged = |row: Row| if let Row::Trunk(trunk) = &row { tables.merged(trunk).map(Row::Trunk) } else { Ok(row) };
+    let merged = |row: Row| {
+        if let Row::Trunk(trunk) = &row {
+            tables.merged(trunk).map(Row::Trunk)
+        } else if let Row::Account(account) = &row {
+            tables.merge_product(account).map(Row::Account).map_err(|error| vec![error])
+        } else {
+            Ok(row)
+        }
+    };
     let rows = json::read(kind, parent, &row).and_then(|rows| rows.into_iter().map(merged).collect());
     rows.map_err(|errors| errors.into_iter().map(refusal).collect())
 }

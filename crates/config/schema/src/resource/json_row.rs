@@ -76,6 +76,8 @@ fn object(row: &Row, is_wanted: &dyn Fn(&str) -> bool, value: impl Fn(&TomlOutpu
     }
     if let Row::Trunk(trunk) = row {
         trunk.add_overriding_defaults(&mut object);
+    } else if let Row::Account(account) = row {
+        account.add_overriding_defaults(&mut object);
     }
     object
 }

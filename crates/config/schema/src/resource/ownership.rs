@@ -93,7 +93,7 @@ impl Audience {
     /// Whether this party may change the column at a dotted path, in the rows that it owns.
     #[must_use]
     pub fn may_set(&self, tables: &Tables, kind: Kind, path: &str) -> bool {
-        !self.is_customer() || CustomerRight::of_column(kind, path).is_some_and(|right| self.has(tables, right))
+        !self.is_customer() || CustomerRight::of_column(kind, path).any(|right| self.has(tables, right))
     }
 
     /// Whether this party may create and delete rows of a table.

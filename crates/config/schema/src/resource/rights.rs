@@ -19,9 +19,21 @@ impl CustomerRight {
         }
     }
 
-    /// The right with which a customer changes the column at a dotted path.
-    #[must_use]
-    pub fn of_column(kind: Kind, path: &str) -> Option<Self> {
+    /// The rights that each allow a customer to change the column at a dotted path.
+    pub fn of_column(kind: Kind, path: &str) -> impl Iterator<Item = Self> + use<> {
+        let declared = Self::declared_for(kind, path);
+        // A customer that adds and moves phones must be able to say where they are (47 CFR 9.11).
+        let is_address_of_phone = kind == Kind::User && declared == Some(Self::EmergencyAddress);
+        declared.into_iter().chain(is_address_of_phone.then_some(Self::Phones))
+    }
+
+    fn declared_for(kind: Kind, path: &str) -> Option<Self> {
+        // The right to a nested table covers all its keys.
+        if let Some((table, _)) = path.split_once('.')
+            && let CustomerAccess::Change(right) = kind.section().column(table)?.customer
+        {
+            return Some(right);
+        }
         match kind.section().column(path)?.customer {
             CustomerAccess::Change(right) => Some(right),
             CustomerAccess::Read if !matches!(path, "name" | "account" | "file") => {

@@ -1,20 +1,23 @@
 //! `[[account]]`: a customer, a vendor or both, to which calls are charged.
 
+use super::fee::{bundle_list, fee_list};
+use super::field_writers::maintained_list;
 use super::mailer::MAIL_ADDRESS_SYNTAX;
 use super::number::DESTINATION_SYNTAX;
 use super::self_service::SelfService;
 use super::user::realm;
 use super::{Announcements, Bundle, Destination, Fee, Fraud, Invoicing, Location, Name, Numbering, is_domain, words};
+use super::{ChannelLimits, ProductInheritance};
 use crate::column::CustomerRight;
 use crate::column::fields::FieldReader;
 use crate::column::syntax::{
     AMOUNT_SYNTAX, BOOLEAN_SYNTAX, COUNT_SYNTAX, COUNTRY_SYNTAX, CPS_SYNTAX, NAME_SYNTAX, PER_MINUTE_PRICE_SYNTAX,
-    SIGNED_AMOUNT_SYNTAX, TEXT_SYNTAX, URL_SYNTAX, ValueSyntax, keyword, name_of, range,
+    PREFIX_LIST_SYNTAX, SIGNED_AMOUNT_SYNTAX, TEXT_SYNTAX, URL_SYNTAX, ValueSyntax, keyword, name_of, range,
 };
-use crate::column::table::{distinct_tables, nested, table};
+use crate::column::table::{flattened, nested, table};
 use crate::column::value::{SpannedTomlValue, ValueResult, parsed, problem, text};
 use crate::country::Country;
-use crate::digits::serde_by_text;
+use crate::digits::{Prefix, serde_by_text};
 use crate::hours::is_zone;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -111,7 +114,7 @@ table! {
         "daily_spend_limit", "sell_deck", "inbound_deck", "vendor_credit_limit", "plan", "channels", "fee", "bundle",
         "cps", "domain", "realm", "numbering", "invoice", "announcements",
     ], export_order = &[
-        "name", "external_id", "currency", "billing", "suspended", "divert", "domain", "realm", "balance",
+        "name", "external_id", "product", "unset", "currency", "billing", "suspended", "divert", "domain", "realm", "balance",
         "credit_limit", "daily_spend_limit", "sell_deck", "inbound_deck", "vendor_credit_limit", "plan", "channels",
         "cps",
     ])]
@@ -143,20 +146,12 @@ table! {
         daily_spend_limit: Option<Decimal> = AMOUNT_SYNTAX.optional(),
         /// The rate deck used to bill this account's calls; see [Rating](#rating).
         sell_deck: Option<Name> = name_of("deck").optional(),
-        /// Monthly fees, at most 32.
+        /// Recurring fees, at most 32.
         #[serde(default)]
-        fees: Vec<Fee> = distinct_tables("fees", Fee::check_name)
-            .key("fee")
-            .at_most(32, "merge some of them")
-            .unset("none")
-            .since(10),
+        fees: Vec<Fee> = fee_list().since(10),
         /// Included minutes per month, at most 32 bundles.
         #[serde(default)]
-        bundles: Vec<Bundle> = distinct_tables("bundles", Bundle::check_name)
-            .key("bundle")
-            .at_most(32, "merge some of them")
-            .unset("none")
-            .since(10),
+        bundles: Vec<Bundle> = bundle_list().since(10),
         /// The rate deck by which the account pays for [calls to its DIDs](#inbound-and-toll-free-calls).
         #[serde(default)]
         inbound_deck: Option<Name> = name_of("deck").optional().since(10),
@@ -170,7 +165,7 @@ table! {
         /// has forwarded or transferred counts until it ends. A call counts once, however many legs it has. 0 means
         /// unlimited. `tandem trunks` shows the usage as `account:NAME`.
         #[serde(default)]
-        channels: u32 = COUNT_SYNTAX.or(0).since(4),
+        channels: u32 = COUNT_SYNTAX.or(0).since(4).customer_may_change(CustomerRight::Channels),
         /// Maximum calls per second (CPS) across all the account's trunks and users. 0 means unlimited.
         #[serde(default)]
         cps: u32 = CPS_SYNTAX.or(0).since(4),
@@ -209,10 +204,15 @@ table! {
         suspended: bool = BOOLEAN_SYNTAX.or(false).since(11),
         /// [Sends calls to all the account's DIDs](../operate/interventions.md#divert-a-customer) to this destination.
         #[serde(default)]
-        divert: Option<Destination> = DESTINATION_SYNTAX.called("destination, like `to` of a DID").optional().since(11),
+        divert: Option<Destination> = DESTINATION_SYNTAX
+            .called("destination, like `to` of a DID")
+            .optional()
+            .since(11)
+            .customer_may_change(CustomerRight::Diversion),
         /// The address and callback number for emergency calls that get none from a SIP user, DID or trunk.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        location: Option<Arc<Location>> = nested().optional().since(14),
+        location: Option<Arc<Location>> =
+            nested().optional().since(14).customer_may_change(CustomerRight::EmergencyAddress),
         /// Up to 8 addresses that receive the account's invoices, rate notices and low-balance warnings by
         /// [mail](../billing/mail.md).
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -265,10 +265,47 @@ table! {
         /// invoice and a vendor statement.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         billing_period: Option<BillingPeriod> = keyword().optional().since(21),
+        /// The account's product. Its keys are already merged into the other fields.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        product: Option<Box<ProductInheritance>> =
+            flattened().convert(ProductInheritance::with_written_keys, Clone::clone).boxed().optional(),
+        /// The other channel limits.
+        #[serde(default, skip_serializing_if = "ChannelLimits::is_default")]
+        limits: ChannelLimits = flattened(),
+        /// Keeps [fees that are not yet due](../billing/fees.md#fees-and-credit) out of `credit_limit`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        defer_fees: bool = BOOLEAN_SYNTAX.or(false).since(26),
+        /// Calls to the account's DIDs from these international numbers or prefixes are rejected with 403. At most
+        /// 1,000.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        blocked_callers: Vec<Prefix> = PREFIX_LIST_SYNTAX
+            .set()
+            .at_most(1_000, "use shorter prefixes")
+            .unset("none")
+            .since(26)
+            .customer_may_change(CustomerRight::BlockedCallers),
+        /// Who has set its keys, other than a file.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        writers: Option<Box<super::FieldWriters>> = super::field_writers::field_writers(),
+        /// The rows that the customer has deleted, which files do not create again. Tandem maintains it.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        deleted_by_customer: Vec<Name> = maintained_list().label("rows"),
     }
 }
 
 impl Account {
+    /// Whether fees that are not yet due leave its credit limit untouched.
+    #[must_use]
+    pub fn defers_fees(&self) -> bool {
+        self.defer_fees && self.billing == Billing::Postpaid
+    }
+
+    /// The days from the date of an invoice to its due date.
+    #[must_use]
+    pub fn due_days(&self) -> u32 {
+        self.invoice.as_ref().map_or(super::invoicing::DEFAULT_DUE_DAYS, |invoice| invoice.due_days)
+    }
+
     /// Whether it is a wholesale partner.
     #[must_use]
     pub fn is_carrier(&self) -> bool {
@@ -322,7 +359,7 @@ impl Account {
 
 fn check(row: &Account, fields: &FieldReader<'_, '_>) {
     // Without `billing`, a balance that was meant as a limit would limit nothing.
-    if row.balance.is_some_and(|balance| balance >= Decimal::ZERO) && !fields.has("billing") {
+    if row.balance.is_some_and(|balance| balance >= Decimal::ZERO) && !fields.has("billing") && !fields.has("product") {
         fields.wrong(
             "balance",
             "`balance` limits the calls of prepaid accounts only",

@@ -25,6 +25,9 @@ table! {
         /// The account that owns the announcement. Without one, it is the provider's.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<Name> = name_of("account").optional().since(19),
+        /// Who has set its keys, other than a file.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        writers: Option<Box<super::FieldWriters>> = super::field_writers::field_writers(),
     }
 }
 

@@ -1,10 +1,11 @@
-//! `[[account.fee]]` and `[[account.bundle]]`: an account's monthly fees and included minutes.
+//! `[[account.fee]]` and `[[account.bundle]]`: the recurring fees and included minutes of an account or product.
 
 use super::{Name, words};
+use crate::column::field::FieldDeclaration;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{AMOUNT_SYNTAX, COUNT_SYNTAX, NAME_SYNTAX, PREFIX_LIST_SYNTAX, keyword};
-use crate::column::table::{flattened, table};
-use crate::column::value::{SpannedTomlValue, ValueResult, price, problem, whole};
+use crate::column::syntax::{AMOUNT_SYNTAX, COUNT_SYNTAX, NAME_SYNTAX, PREFIX_LIST_SYNTAX, ValueSyntax, keyword};
+use crate::column::table::{distinct_tables, flattened, table};
+use crate::column::value::{SpannedTomlValue, ValueResult, price, problem, text, whole};
 use crate::digits::Prefix;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,7 @@ const LEDGER_DECIMALS: u32 = 6;
 const MAX_MONTHLY_FEE_AMOUNT: u32 = 1_000_000_000;
 
 words! {
-    /// What a monthly fee is charged for.
+    /// What a fee is charged for.
     FeeUnit {
         /// Once for the account.
         Account = "account",
@@ -25,6 +26,39 @@ words! {
         Number = "number",
         /// For each channel of the account's limit.
         Channel = "channel",
+        /// For each of the account's SIP users.
+        Line = "line",
+    }
+}
+
+words! {
+    /// How often a fee is charged.
+    FeePeriod {
+        /// At the start of each calendar month.
+        Month = "month",
+        /// On each anniversary of the account's first yearly fee.
+        Year = "year",
+    }
+}
+
+impl FeePeriod {
+    /// Whether it is the default.
+    #[must_use]
+    pub const fn is_month(&self) -> bool {
+        matches!(self, Self::Month)
+    }
+}
+
+table! {
+    /// A new price of a fee, [from a date](../billing/products.md#change-a-price).
+    #[section(heading = "Price change")]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct PriceChange {
+        /// The first day of the price in each account's `timezone`, such as `"2027-03-01"`. A yearly fee gets the
+        /// price at its next renewal.
+        from: Name = ValueSyntax::text("date", date).format("date").required(),
+        /// The price per unit and period.
+        amount: Decimal = AMOUNT_SYNTAX.read_by(amount).required(),
     }
 }
 
@@ -51,7 +85,7 @@ impl PrefixCoverage {
 }
 
 table! {
-    /// A monthly fee, [charged in advance and pro rata](../billing/fees.md#monthly-fees). Each fee is counted on its
+    /// A recurring fee, [charged in advance and pro rata](../billing/fees.md#monthly-fees). Each fee is counted on its
     /// own, so a DID that two fees cover is charged by both.
     #[section(heading = "`[[account.fee]]`", order = &["name", "amount"])]
     #[check(check_fee)]
@@ -60,12 +94,21 @@ table! {
         /// The fee's name in the ledger. Unique within the account.
         name: Name = NAME_SYNTAX.required(),
         /// The unit. `number` counts the account's active DIDs. `channel` counts the account's `channels`
-        /// or, if that is 0, the sum of its trunks' `channels`.
-        per: FeeUnit = keyword().or(FeeUnit::Account).always_exported(),
-        /// Price per unit and month in the account's currency, with at most six decimals.
+        /// or, if that is 0, the sum of its trunks' `channels`. `line` counts its SIP users.
+        per: FeeUnit = keyword().or(FeeUnit::Account).always_exported().value_since("line", 26),
+        /// Price per unit and period in the account's currency, with at most six decimals.
         amount: Decimal = AMOUNT_SYNTAX.read_by(amount).required(),
         /// The DIDs that count, for a fee per number.
         numbers: PrefixCoverage = flattened(),
+        /// The period. A [yearly fee](../billing/fees.md#yearly-fees) is charged for twelve months at once.
+        #[serde(default, skip_serializing_if = "FeePeriod::is_month")]
+        every: FeePeriod = keyword().or(FeePeriod::Month).since(26),
+        /// Up to 32 later prices.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        price_changes: Vec<PriceChange> = distinct_tables("price changes", PriceChange::check_date)
+            .at_most(32, "write the current price as `amount`, and remove the past ones")
+            .unset("none")
+            .since(26),
     }
 }
 
@@ -93,25 +136,53 @@ table! {
     }
 }
 
+/// The `fee` key of an account or product.
+pub(super) fn fee_list() -> FieldDeclaration<Vec<Fee>> {
+    distinct_tables("fees", Fee::check_name).key("fee").at_most(32, "merge some of them").unset("none")
+}
+
+/// The `bundle` key of an account or product.
+pub(super) fn bundle_list() -> FieldDeclaration<Vec<Bundle>> {
+    distinct_tables("bundles", Bundle::check_name).key("bundle").at_most(32, "merge some of them").unset("none")
+}
+
+impl PriceChange {
+    fn check_date(&self, earlier: &[Self], fields: &FieldReader<'_, '_>) {
+        if earlier.iter().any(|other| other.from == self.from) {
+            fields.wrong("from", &format!("the fee has another price from {}", self.from), "keep one of them");
+        }
+    }
+}
+
 impl Fee {
+    /// The fee without trailing zeros in its amounts.
+    pub(crate) fn normalised(&self) -> Self {
+        let mut fee = self.clone();
+        fee.amount = fee.amount.normalize();
+        for change in &mut fee.price_changes {
+            change.amount = change.amount.normalize();
+        }
+        fee
+    }
+
     /// Whether a fee per number is charged for this DID of its account.
     #[must_use]
     pub fn counts(&self, did: &super::Number) -> bool {
         did.status.is_active() && self.numbers.covers(did.number.digits())
     }
 
-    pub(super) fn check_name(&self, earlier: &[Self], fields: &FieldReader<'_, '_>) {
+    fn check_name(&self, earlier: &[Self], fields: &FieldReader<'_, '_>) {
         if earlier.iter().any(|other| other.name == self.name) {
-            let what = format!("the account has another fee named `{}`", self.name);
+            let what = format!("there is another fee named `{}`", self.name);
             fields.wrong("name", &what, "give each its own name");
         }
     }
 }
 
 impl Bundle {
-    pub(super) fn check_name(&self, earlier: &[Self], fields: &FieldReader<'_, '_>) {
+    fn check_name(&self, earlier: &[Self], fields: &FieldReader<'_, '_>) {
         if earlier.iter().any(|other| other.name == self.name) {
-            let what = format!("the account has another bundle named `{}`", self.name);
+            let what = format!("there is another bundle named `{}`", self.name);
             fields.wrong("name", &what, "give each its own name");
         }
     }
@@ -146,6 +217,18 @@ fn amount(value: &SpannedTomlValue<'_>) -> ValueResult<Decimal> {
     }
     let hint = format!("write at most {LEDGER_DECIMALS} decimals, and at most {MAX_MONTHLY_FEE_AMOUNT}");
     problem(value, format!("{amount} is too precise or too large for a fee"), hint)
+}
+
+/// A calendar date, as a string or a TOML date.
+fn date(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
+    let written = match value.get_ref().as_datetime() {
+        Some(date) => date.to_string(),
+        None => text(value)?.to_owned(),
+    };
+    if written.len() == "2027-03-01".len() && crate::time::date(&written).is_some() {
+        return Ok(written.into());
+    }
+    problem(value, format!("{written:?} is not a date"), "write year, month and day without a time, as \"2027-03-01\"")
 }
 
 #[cfg(test)]

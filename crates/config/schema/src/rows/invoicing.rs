@@ -15,6 +15,9 @@ use serde::{Deserialize, Serialize};
 /// The most taxes in one list.
 const MAX_TAXES: usize = 200;
 
+/// The payment term of an account that states none, in days.
+pub(super) const DEFAULT_DUE_DAYS: u32 = 30;
+
 table! {
     /// The account's details on [invoices](../billing/invoices.md), as the customer or as the seller.
     #[section(heading = "`[account.invoice]`")]
@@ -35,7 +38,7 @@ table! {
         /// The name of that tax.
         tax_name: Name = TEXT_SYNTAX.or("VAT".into()),
         /// Days from the date of an invoice to its due date, up to 365.
-        due_days: u32 = COUNT_SYNTAX.read_by(|value| whole(value, 0..=365)).or(30),
+        due_days: u32 = COUNT_SYNTAX.read_by(|value| whole(value, 0..=365)).or(DEFAULT_DUE_DAYS),
         /// The start of the invoice numbers that this account issues as a seller. Each series counts from 1.
         series: Name = NAME_SYNTAX.or("INV".into()),
         /// The postcode, unless `address` has it.

@@ -69,6 +69,9 @@ table! {
         on_failure: Option<Destination> = ONWARD_DESTINATION_SYNTAX.optional(),
         /// The opening hours; always open without them.
         opening: Option<OpeningHours> = flattened().convert(OpeningHoursFields::stored, OpeningHoursFields::of).optional(),
+        /// Who has set its keys, other than a file.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        writers: Option<Box<super::FieldWriters>> = super::field_writers::field_writers(),
     }
 }
 
@@ -108,6 +111,9 @@ table! {
         on_failure: Option<Destination> = ONWARD_DESTINATION_SYNTAX.optional(),
         /// The opening hours; always open without them.
         opening: Option<OpeningHours> = flattened().convert(OpeningHoursFields::stored, OpeningHoursFields::of).optional(),
+        /// Who has set its keys, other than a file.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        writers: Option<Box<super::FieldWriters>> = super::field_writers::field_writers(),
     }
 }
 

@@ -6,8 +6,8 @@ use crate::column::field::FieldDeclaration;
 use crate::column::fields::FieldReader;
 use crate::column::output::TomlRowOutput;
 use crate::column::syntax::{
-    ANY_STRING_SYNTAX, BOOLEAN_SYNTAX, PHONE_NUMBER_SYNTAX, TEXT_SYNTAX, TIMESTAMP_SYNTAX, ValueSyntax, keyword,
-    name_of, seconds,
+    ANY_STRING_SYNTAX, BOOLEAN_SYNTAX, COUNT_SYNTAX, PHONE_NUMBER_SYNTAX, TEXT_SYNTAX, TIMESTAMP_SYNTAX, ValueSyntax,
+    keyword, name_of, seconds,
 };
 use crate::column::table::{DeclaredTable, flattened, nested, table};
 use crate::column::value::{SpannedTomlValue, ValueResult, problem, text, words};
@@ -184,7 +184,8 @@ table! {
         /// The address and callback number for emergency calls that present this DID, unless the
         /// [caller has its own](../routing/emergency.md#location).
         #[serde(default)]
-        location: Option<Arc<Location>> = nested().optional().since(12),
+        location: Option<Arc<Location>> =
+            nested().optional().since(12).customer_may_change(CustomerRight::EmergencyAddress),
         /// How calls to this DID are recorded.
         #[serde(default)]
         recording: Option<Box<Recording>> =
@@ -210,6 +211,12 @@ table! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         texts_to: Option<Box<Destination>> =
             DESTINATION_SYNTAX.field().boxed().optional().since(21).customer_may_change(CustomerRight::Forwarding),
+        /// Maximum concurrent calls to `to`, cluster-wide. Further callers find the DID busy. 0 means unlimited.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        channels: Option<u32> = COUNT_SYNTAX.optional().unset("`number_channels` of the account").since(26),
+        /// Who has set its keys, other than a file.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        writers: Option<Box<super::FieldWriters>> = super::field_writers::field_writers(),
     }
 }
 
@@ -267,6 +274,8 @@ impl Number {
             status,
             until: None,
             texts_to: None,
+            channels: None,
+            writers: None,
         }
     }
 
@@ -327,11 +336,12 @@ table! {
     /// Fallback destinations by the reason that `to` failed. Few DIDs have any.
     #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
     pub struct FallbackDestinations {
-        /// Forwarding destination when `to` is busy or declines the call.
+        /// Forwarding destination when `to` is busy, declines the call, or has
+        /// [no channel free](../routing/forwarding.md#full-and-misconfigured-customers).
         busy: Option<Destination> = did_destination().optional().key("on_busy").since(4),
         /// Forwarding destination when `to` rings but does not answer.
         no_answer: Option<Destination> = did_destination().optional().key("on_no_answer").since(4),
-        /// Forwarding destination when `to` is not registered or is unreachable.
+        /// Forwarding destination when `to` is not registered, is unreachable, or refuses Tandem itself.
         unreachable: Option<Destination> = did_destination().optional().key("on_unreachable").since(4),
     }
 }

@@ -5,7 +5,7 @@ use super::schedule::{RowAction, Schedule, ScheduledChange};
 use super::{Name, words};
 use crate::column::fields::FieldReader;
 use crate::column::syntax::{NAME_SYNTAX, PHONE_NUMBER_SYNTAX, TEXT_SYNTAX, TIMESTAMP_SYNTAX, keyword, name_of};
-use crate::column::table::table;
+use crate::column::table::{table, tables};
 use crate::digits::E164;
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -65,6 +65,10 @@ table! {
         reason: Option<Name> = TEXT_SYNTAX.optional(),
         /// Your own or the carrier's reference. The API can filter by it.
         external_id: Option<Name> = TEXT_SYNTAX.optional().provider_only(),
+        /// The changes that restore the numbers if a completed port-out is
+        /// [reopened](../routing/number-stock.md#reopen-a-port). Tandem maintains it.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        saved_settings: Vec<ScheduledChange> = tables("changes").unset("none").since(26).provider_only(),
     }
 }
 

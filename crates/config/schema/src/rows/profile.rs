@@ -26,6 +26,8 @@ const NON_INHERITABLE_TRUNK_KEYS: &[&str] = &[
     "rejected",
     "unset",
     "overrides",
+    "set_by_customer",
+    "set_by_operator",
 ];
 
 table! {

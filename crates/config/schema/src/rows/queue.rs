@@ -52,6 +52,9 @@ table! {
         /// The number that the account's phones dial, or transfer a call to, such as `"500"`. The account needs a DID.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         extension: Option<Extension> = EXTENSION_SYNTAX.optional().since(21),
+        /// Who has set its keys, other than a file.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        writers: Option<Box<super::FieldWriters>> = super::field_writers::field_writers(),
     }
 }
 
@@ -84,6 +87,9 @@ table! {
         /// The number that the account's phones dial, or transfer a call to, such as `"600"`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         extension: Option<Extension> = EXTENSION_SYNTAX.optional().since(21),
+        /// Who has set its keys, other than a file.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        writers: Option<Box<super::FieldWriters>> = super::field_writers::field_writers(),
     }
 }
 

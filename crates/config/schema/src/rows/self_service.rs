@@ -6,7 +6,8 @@ use crate::column::table::table;
 use serde::{Deserialize, Serialize};
 
 table! {
-    /// What the account's customer may [do itself](../console/self-service.md), in the portal and with the API.
+    /// What the account's customer may [do itself](../console/self-service.md), in the portal and with the API. A
+    /// product has the same keys in `[product.self_service]`.
     #[section(heading = "`[account.self_service]`")]
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
     #[serde(default)]
@@ -34,7 +35,29 @@ table! {
         api_keys: bool = BOOLEAN_SYNTAX.or(false),
         /// Invite colleagues to the portal, and remove them.
         colleagues: bool = BOOLEAN_SYNTAX.or(false),
+        /// Change its `channels`, up to this many. 0 allows no change.
+        #[serde(skip_serializing_if = "is_zero")]
+        max_channels: u32 = number(0..=100_000).or(0).since(26),
+        /// The fewest `channels` that it may choose. It can never choose unlimited channels.
+        #[serde(skip_serializing_if = "is_zero")]
+        min_channels: u32 = number(0..=100_000).or(0).since(26),
+        /// Correct the emergency addresses of its account, trunks, SIP users and DIDs.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        emergency_addresses: bool = BOOLEAN_SYNTAX.or(false).since(26),
+        /// Block callers.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        block_callers: bool = BOOLEAN_SYNTAX.or(false).since(26),
+        /// Divert all its numbers, and end a diversion.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        divert_all: bool = BOOLEAN_SYNTAX.or(false).since(26),
+        /// Delete its recordings.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        delete_recordings: bool = BOOLEAN_SYNTAX.or(false).since(26),
     }
+}
+
+const fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 impl Default for SelfService {
@@ -51,6 +74,12 @@ impl Default for SelfService {
             notifications: false,
             api_keys: false,
             colleagues: false,
+            max_channels: 0,
+            min_channels: 0,
+            emergency_addresses: false,
+            block_callers: false,
+            divert_all: false,
+            delete_recordings: false,
         }
     }
 }
@@ -71,6 +100,11 @@ impl SelfService {
             CustomerRight::Notifications => self.notifications,
             CustomerRight::ApiKeys => self.api_keys,
             CustomerRight::Colleagues => self.colleagues,
+            CustomerRight::Channels => self.max_channels > 0,
+            CustomerRight::EmergencyAddress => self.emergency_addresses,
+            CustomerRight::BlockedCallers => self.block_callers,
+            CustomerRight::Diversion => self.divert_all,
+            CustomerRight::DeleteRecordings => self.delete_recordings,
         }
     }
 }

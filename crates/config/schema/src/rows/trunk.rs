@@ -200,7 +200,8 @@ table! {
         /// The address and callback number for the trunk's emergency calls. Only a DID that leads to this trunk
         /// overrides it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        location: Option<Arc<Location>> = nested().optional().since(14),
+        location: Option<Arc<Location>> =
+            nested().optional().since(14).customer_may_change(crate::CustomerRight::EmergencyAddress),
         /// Keeps [requests above 1,300 bytes](../partners/trunk-options.md#large-requests) on UDP instead of trying TCP.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keep_udp: bool = BOOLEAN_SYNTAX.or(false).since(18),
@@ -231,6 +232,9 @@ table! {
         /// party has `transcode`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         no_automatic_transcoding: bool = BOOLEAN_SYNTAX.or(false).since(21),
+        /// Who has set its keys, other than a file.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        writers: Option<Box<super::FieldWriters>> = super::field_writers::field_writers(),
     }
 }
 
@@ -314,12 +318,11 @@ impl Trunk {
         self.name.starts_with(Self::QUEUE_PREFIX) || self.name.starts_with(Self::ROOM_PREFIX)
     }
 
-    /// Whether a stand-in trunk of this name takes one of its account's `channels`.
+    /// Whether a stand-in trunk of this name takes one of its account's `channels`. A mailbox takes none, because it is
+    /// where the callers of a full account go.
     #[must_use]
     pub fn names_counted_party(name: &str) -> bool {
-        [Self::MENU_PREFIX, Self::QUEUE_PREFIX, Self::ROOM_PREFIX, Self::MAILBOX_PREFIX]
-            .iter()
-            .any(|prefix| name.starts_with(prefix))
+        [Self::MENU_PREFIX, Self::QUEUE_PREFIX, Self::ROOM_PREFIX].iter().any(|prefix| name.starts_with(prefix))
     }
 
     /// The name of the stand-in trunk through which a party reaches the other calls of a bridge.

@@ -79,7 +79,8 @@ table! {
         /// The address and callback number for the user's emergency calls. Defaults to that of the DID that it
         /// presents.
         #[serde(default)]
-        location: Option<Arc<Location>> = nested().optional().since(12),
+        location: Option<Arc<Location>> =
+            nested().optional().since(12).customer_may_change(CustomerRight::EmergencyAddress),
         /// How the user's calls are recorded.
         #[serde(default)]
         recording: Option<Box<Recording>> = flattened()
@@ -109,6 +110,13 @@ table! {
             .unset("none")
             .since(21)
             .customer_may_change(CustomerRight::Passwords),
+        /// Maximum concurrent calls in both directions together, cluster-wide. 1 makes the user a single line, and 0
+        /// means unlimited.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        line_channels: Option<u32> = COUNT_SYNTAX.optional().unset("that of the account").since(26),
+        /// Who has set its keys, other than a file.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        writers: Option<Box<super::FieldWriters>> = super::field_writers::field_writers(),
     }
 }
 

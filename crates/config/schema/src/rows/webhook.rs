@@ -47,6 +47,8 @@ words! {
         FindingOpened = "finding.opened",
         /// A finding no longer holds.
         FindingClosed = "finding.closed",
+        /// An emergency address was added, changed or removed.
+        LocationChanged = "location.changed",
     }
 }
 
@@ -75,6 +77,7 @@ table! {
             .value_since("call.action", 20)
             .value_since("recording.", 20)
             .value_since("finding.", 25)
+            .value_since("location.", 26)
             .value_since("port.", 19)
             .value_since("call.emergency", 12),
         /// Deliver only this account's events, with the fields that it may see.

@@ -105,6 +105,8 @@ small_tables! {
     rooms: Room(Room),
     /// The templates for phones by name, without the built-in ones.
     templates: Template(Template),
+    /// The products by name.
+    products: Product(Product),
 }
 
 /// A table whose rows are keyed by name.

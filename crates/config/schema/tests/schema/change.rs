@@ -180,6 +180,12 @@ fn account() -> impl Strategy<Value = Row> {
             message_price: prepaid.then(|| 2.into()),
             daily_messages: prepaid.then_some(50),
             without_ledger: if prepaid { WithoutLedger::Allow } else { WithoutLedger::Refuse },
+            product: None,
+            limits: schema::ChannelLimits { line_channels: prepaid.into(), ..Default::default() },
+            defer_fees: !prepaid,
+            blocked_callers: Vec::from_iter(prepaid.then(|| "4470".parse().expect("it reads"))),
+            writers: None,
+            deleted_by_customer: Vec::new(),
         };
         Row::Account(row.into())
     })
@@ -289,6 +295,8 @@ fn user() -> impl Strategy<Value = Row> {
         let (extension, numbering) = (Some("101".parse().expect("it reads")), caller.map(|_| numbering()));
         let (digest, channels, srtp) = (Default::default(), 3, schema::Srtp::Optional);
         let row = User {
+            line_channels: caller.map(|_| 1),
+            writers: None,
             devices: Vec::new(),
             forwarding: None,
             media: None,
@@ -336,6 +344,8 @@ fn row() -> impl Strategy<Value = Row> {
         Row::Number(
             Number {
                 texts_to: None,
+                channels: failure.map(|_| 2),
+                writers: None,
                 number,
                 external_id: None,
                 account,

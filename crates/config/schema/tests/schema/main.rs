@@ -10,8 +10,10 @@ mod life_cycle;
 mod lookups;
 mod mailers;
 mod ownership;
+mod products;
 mod profiles;
 mod released;
+mod reopening;
 mod resources;
 mod schedules;
 mod self_service;
@@ -19,9 +21,12 @@ mod storage;
 mod streams;
 mod validation;
 mod webhooks;
+mod writers;
 
 use schema::column::{Column, TableDescription};
-use schema::{ApplyScope, Change, Document, Error, Kind, Tables};
+use schema::resource::{Audience, EditAction, EditError, RiskyEditOptIns, RowEdit, RowEdits};
+use schema::{ApplyScope, Change, Document, Error, Kind, RowKey, Tables};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// The example of the documentation, whole.
@@ -53,6 +58,38 @@ pub(crate) fn tables_of(text: &str) -> Tables {
     let change = change_of(&tables, text, ApplyScope::Declare);
     tables.apply(&change).expect("what was planned applies");
     tables
+}
+
+/// The tables after a file is applied to them, and what it says it has kept.
+pub(crate) fn apply_file(tables: &Tables, text: &str, overwrites: bool) -> (Tables, String) {
+    let mut document = read(text).expect("the document reads");
+    document.overwrites = overwrites;
+    let (after, kept) = tables.with_document(&document, ApplyScope::Declare).expect("the document is valid");
+    (after, kept.lines().join("\n"))
+}
+
+/// The tables without the record of who has set the keys of trunks and DIDs.
+pub(crate) fn without_writers(tables: &Tables) -> Tables {
+    let trunks = tables.trunks().values().cloned().map(schema::Row::Trunk);
+    let mut put: Vec<_> = trunks.chain(tables.numbers().values().cloned().map(schema::Row::Number)).collect();
+    put.iter_mut().for_each(|row| row.set_writers(None));
+    let mut after = tables.clone();
+    after.apply_unchecked(&Change { put, delete: Vec::new() });
+    after
+}
+
+/// The key of a row that is written as `TABLE:ID`.
+pub(crate) fn row_key(row: &str) -> RowKey {
+    let (table, id) = row.split_once(':').expect(row);
+    RowKey::of_id(Kind::of_word(table).expect(row), None, id).expect(row)
+}
+
+/// Patches the row `TABLE:ID`, and accepts any loss.
+pub(crate) fn patch_as(audience: Audience, tables: &Tables, row: &str, fields: Value) -> Result<Tables, EditError> {
+    let edits = vec![RowEdit { action: EditAction::Patch(row_key(row), fields), if_match: None }];
+    let permits = RiskyEditOptIns { losses: true, ..RiskyEditOptIns::default() };
+    let edited = RowEdits { edits, audience, permits }.apply(tables);
+    edited.map(|it| it.after).map_err(|mut all| all.remove(0))
 }
 
 /// All tables and nested tables, by their headings.

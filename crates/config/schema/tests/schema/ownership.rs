@@ -1,12 +1,12 @@
 //! What an account's rows may refer to, and what becomes of a customer's changes.
 
-use crate::tables_of;
+use crate::{row_key as key, tables_of, without_writers};
 use schema::column::{Column, ReferenceKind, TableDescription};
 use schema::resource::{
     Audience, CustomerEditContext, EditAction, EditError, EditErrorCode, RiskyEditOptIns, RowEdit, RowEdits,
     SourceAddressApproval,
 };
-use schema::{Kind, RowKey, Tables, VersionGate};
+use schema::{Tables, VersionGate};
 use serde_json::{Value, json};
 
 const TABLES: &str = "
@@ -35,11 +35,6 @@ fn tables() -> Tables {
     tables_of(
         &TABLES.replace("LOCATION", location).replace("HOURS", "hours = 'daily 08:00-18:00 UTC', on_closed = 'user:a'"),
     )
-}
-
-fn key(row: &str) -> RowKey {
-    let (table, id) = row.split_once(':').expect(row);
-    RowKey::of_id(Kind::of_word(table).expect(row), None, id).expect(row)
 }
 
 /// A patch by a customer, or by the provider if `customer` is empty.
@@ -74,7 +69,7 @@ fn every_declared_reference_stays_within_its_account() {
     let naming = |trunk: &'static str, number: &'static str| {
         move |column: &Column| match column.value.refers? {
             ReferenceKind::Table("trunk") => Some(trunk.to_owned()),
-            ReferenceKind::Table("account" | "deck" | "plan" | "announcement" | "profile") => None,
+            ReferenceKind::Table("account" | "deck" | "plan" | "announcement" | "profile" | "product") => None,
             ReferenceKind::Table(table) => panic!("add a {table} of each account to this test"),
             ReferenceKind::Destination => Some(format!("trunk:{trunk}")),
             ReferenceKind::CallerId | ReferenceKind::Number => Some(number.to_owned()),
@@ -139,7 +134,7 @@ fn customer_restores_only_the_destination_that_it_replaced() {
     assert_eq!(shown["original_to"], "other");
     assert!(away.diff(&patch(&away, "a", DID, shown).unwrap()).is_empty());
     for name in ["other", "stream:agent"] {
-        assert!(before.diff(&patch(&away, "a", DID, to(name)).unwrap()).is_empty());
+        assert!(before.diff(&without_writers(&patch(&away, "a", DID, to(name)).unwrap())).is_empty());
         assert!(patch(&away, "b", "number:+442071230002", to(name)).is_err());
         assert!(patch(&patch(&away, "", DID, to("group:a")).unwrap(), "a", DID, to(name)).is_err());
     }
@@ -202,12 +197,13 @@ fn address_that_needs_approval_has_no_effect_until_then() {
     let both = patch(&asked, "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap();
     assert_eq!(decide(&both, "10.0.5.1", SourceAddressApproval::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
     let withdrawn = patch(&asked, "a", "trunk:a", json!({ "ingress": { "requested": [] } })).unwrap();
-    assert!(strict.diff(&withdrawn).is_empty());
+    assert!(strict.diff(&without_writers(&withdrawn)).is_empty());
 }
 
 #[test]
 fn rejected_address_needs_approval_when_it_is_added_again() {
-    let added = patch(&tables(), "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap();
+    // A cluster with an older node records no writers.
+    let added = without_writers(&patch(&tables(), "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap());
     let edits = vec![added.decide_sources("a", &["10.0.5.1"], SourceAddressApproval::Reject).unwrap()];
     let rejection = RowEdits { edits, ..RowEdits::default() };
     let rejected = rejection.apply(&added).unwrap().after;

@@ -119,7 +119,7 @@ fn patches_override_inherit_and_switch_the_profile() {
 fn undoing_a_change_of_a_profile_reaches_newer_trunks() {
     let mut tables = with_new_profile(&with(""));
     let put = Vec::from_iter(with("").get(&RowKey::Profile("p".into())));
-    tables.apply(&tables.with_profiles(Change { put, delete: Vec::new() }).unwrap()).unwrap();
+    tables.apply(&tables.with_inherited_keys(Change { put, delete: Vec::new() }).unwrap()).unwrap();
     assert_eq!(tables, with(""));
 }
 
@@ -144,7 +144,7 @@ fn a_customer_cannot_choose_or_escape_a_profile() {
     row["ingress"]["password"] = "another-long-password".into();
     let changed = send(row).unwrap();
     assert_ne!(changed, tables);
-    assert_eq!(shown(&changed, &Audience::Provider), shown(&tables, &Audience::Provider));
+    assert_eq!(shown(&crate::without_writers(&changed), &Audience::Provider), shown(&tables, &Audience::Provider));
 
     let (free, patch) =
         (with(&format!("unset = ['ingress']\n{LOGIN}")), json!({ "ingress": { "from": ["192.0.2.9"] } }));

@@ -1,8 +1,8 @@
 //! What a customer can do with each right, and without it.
 
-use crate::{read, tables_of};
+use crate::{read, row_key as key, tables_of};
 use schema::resource::{Audience, EditAction, EditError, EditErrorCode, RowEdit, RowEdits, SourceAddressApproval};
-use schema::{Kind, RowKey, Tables};
+use schema::{Kind, Tables};
 use serde_json::{Value, json};
 
 const TABLES: &str = "
@@ -30,18 +30,13 @@ name = 'a'
 currency = 'EUR'
 domain = 'a.test'
 ";
-const ALL_RIGHTS: &str =
-    "self_service = { phones = 2, call_flows = true, allowed_countries = true, notifications = true }";
+const ALL_RIGHTS: &str = "self_service = { phones = 2, call_flows = true, allowed_countries = true, notifications = true, \
+    min_channels = 5, max_channels = 30, emergency_addresses = true, block_callers = true, divert_all = true }";
 const PASSWORD: &str = "long enough to pass";
 
 /// `keys` are further keys of the account `a`.
 fn tables(keys: &str) -> Tables {
     tables_of(&format!("{TABLES}{keys}"))
-}
-
-fn key(row: &str) -> RowKey {
-    let (table, id) = row.split_once(':').expect(row);
-    RowKey::of_id(Kind::of_word(table).expect(row), None, id).expect(row)
 }
 
 /// As the customer of `a`: creates a row in `TABLE`, or patches `TABLE:ID`, or deletes it if `fields` is null.
@@ -71,6 +66,24 @@ fn each_right_decides_exactly_its_changes() {
         ("call_flows = true", "group:all", Value::Null),
         ("allowed_countries = true", "account:a", json!({ "customer_countries": ["GB"] })),
         ("notifications = true", "account:a", json!({ "email": ["a@a.test"], "warn_below": "5" })),
+        ("max_channels = 30", "account:a", json!({ "channels": 30 })),
+        (
+            "emergency_addresses = true",
+            "account:a",
+            json!({ "location": { "country": "GB", "city": "Leeds", "street": "Briggate" } }),
+        ),
+        (
+            "emergency_addresses = true",
+            "trunk:pbx",
+            json!({ "location": { "country": "GB", "city": "Leeds", "street": "Briggate" } }),
+        ),
+        (
+            "emergency_addresses = true",
+            "number:+442071230001",
+            json!({ "location": { "country": "GB", "city": "Leeds", "street": "Briggate" } }),
+        ),
+        ("block_callers = true", "account:a", json!({ "blocked_callers": ["4470"] })),
+        ("divert_all = true", "account:a", json!({ "divert": "number:+447700900123" })),
     ];
     for (setting, ..) in &changes {
         let tables = tables(&format!("self_service.{setting}"));
@@ -92,6 +105,22 @@ fn no_right_reaches_the_providers_settings_or_another_account() {
         ("account:a", json!({ "realm": "other" }), EditErrorCode::Forbidden),
         ("account:a", json!({ "countries": ["CU"] }), EditErrorCode::Forbidden),
         ("account:a", Value::Null, EditErrorCode::Forbidden),
+        ("account:a", json!({ "channels": 31 }), EditErrorCode::Forbidden),
+        ("account:a", json!({ "channels": 4 }), EditErrorCode::Forbidden),
+        ("account:a", json!({ "line_channels": 9 }), EditErrorCode::Forbidden),
+        ("account:a", json!({ "defer_fees": true }), EditErrorCode::Forbidden),
+        ("account:a", json!({ "set_by_customer": ["credit_limit"] }), EditErrorCode::Forbidden),
+        ("account:a", json!({ "divert": "user:bob" }), EditErrorCode::Foreign),
+        ("account:a", json!({ "divert": "trunk:paid" }), EditErrorCode::Forbidden),
+        ("account:a", json!({ "divert": "number:+112" }), EditErrorCode::Forbidden),
+        (
+            "account:a",
+            json!({ "location": { "country": "GB", "city": "Leeds", "street": "Briggate", "callback": "+442071230002" } }),
+            EditErrorCode::Foreign,
+        ),
+        ("account:b", json!({ "blocked_callers": ["44"] }), EditErrorCode::NotFound),
+        ("user:anna", json!({ "line_channels": 9 }), EditErrorCode::Forbidden),
+        ("number:+442071230001", json!({ "channels": 9 }), EditErrorCode::Forbidden),
         ("number", json!({ "number": "+442071230009", "to": "user:anna" }), EditErrorCode::Forbidden),
         ("user", user("channels", json!(0)), EditErrorCode::Forbidden),
         ("user", user("account", json!("b")), EditErrorCode::Forbidden),
@@ -133,8 +162,8 @@ fn phone_with_the_providers_limits_cannot_be_deleted_to_shed_them() {
         let tables = tables_of(&(TABLES.replace("user = [", &desk) + ALL_RIGHTS));
         act(&tables, "user:desk@a.test", &Value::Null).err().map(|it| it.code)
     };
-    let limits = ["channels = 1", "max_rate = '0.1'", "record = true", "srtp = 'required'"];
-    assert_eq!(limits.map(refusal), [Some(EditErrorCode::Forbidden); 4]);
+    let limits = ["channels = 1", "max_rate = '0.1'", "record = true", "srtp = 'required'", "line_channels = 1"];
+    assert_eq!(limits.map(refusal), [Some(EditErrorCode::Forbidden); 5]);
     assert_eq!(["extension = '201'", "countries = ['GB']", "external_id = '7'"].map(refusal), [None; 3]);
 }
 
@@ -191,4 +220,11 @@ fn brand_takes_only_images_and_plain_web_addresses() {
     assert!(["logo = 'iVBORw0KGgo='", "portal_url = 'https://portal.test/'"].into_iter().all(is_valid));
     let wrong = ["logo = 'PGh0bWw+'", "portal_url = 'https://portal.test/?a='", "top_up_url = 'javascript:pay()'"];
     assert!(!wrong.into_iter().any(is_valid));
+}
+
+#[test]
+fn address_of_a_phone_needs_either_of_two_rights() {
+    let moved = json!({ "location": { "country": "GB", "city": "Leeds", "street": "Briggate" } });
+    let is_allowed = |right: &str| act(&tables(&format!("self_service.{right}")), "user:anna", &moved).is_ok();
+    assert_eq!(["emergency_addresses = true", "phones = 1", "call_flows = true"].map(is_allowed), [true, true, false]);
 }

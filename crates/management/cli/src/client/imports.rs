@@ -177,13 +177,20 @@ pub(crate) struct ImportOwnershipArguments {
     /// Allow caller IDs and destinations of other accounts.
     #[arg(long)]
     allow_foreign: bool,
+    /// Also overwrite what customers and operators have changed.
+    #[arg(long)]
+    overwrite: bool,
 }
 
 impl ImportOwnershipArguments {
     /// The URL query parameters for these options. Defaults are omitted, because older nodes do not know the
     /// parameters.
     fn query(&self) -> String {
-        let flags = [(self.moves, "move=true&"), (self.allow_foreign, "allow_foreign=true&")];
+        let flags = [
+            (self.moves, "move=true&"),
+            (self.allow_foreign, "allow_foreign=true&"),
+            (self.overwrite, "overwrite=true&"),
+        ];
         flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, pair)| pair).collect()
     }
 }

@@ -63,6 +63,14 @@ enum PortOrdersCommand {
     },
     /// Make the cut-over now.
     Complete(PortOrderName),
+    /// Undo the cut-over of a missed or reversed port. The numbers get their settings back.
+    Reopen {
+        #[command(flatten)]
+        order: PortOrderName,
+        /// The new time of the cut-over in RFC 3339, or a duration from now such as 2d.
+        #[arg(long, value_name = "TIME")]
+        at: Option<String>,
+    },
     /// Give up an order. The DIDs of a port-in are deleted.
     Cancel(PortOrderName),
 }
@@ -120,13 +128,13 @@ pub(crate) fn run(
         Some(PortOrdersCommand::Split { order, numbers, into }) => {
             return submit(&split(client, &order, &read(&numbers)?, &into)?);
         }
-        Some(PortOrdersCommand::Confirm { order, at }) => {
+        Some(PortOrdersCommand::Confirm { order, at } | PortOrdersCommand::Reopen { order, at: Some(at) }) => {
             (order, json!({ "status": "confirmed", "confirmed_at": future(Some(at))?, "reason": null }))
         }
         Some(PortOrdersCommand::Reject { order, reason }) => {
             (order, json!({ "status": "rejected", "confirmed_at": null, "reason": reason }))
         }
-        Some(PortOrdersCommand::Resubmit(order)) => {
+        Some(PortOrdersCommand::Resubmit(order) | PortOrdersCommand::Reopen { order, at: None }) => {
             (order, json!({ "status": "requested", "confirmed_at": null, "reason": null }))
         }
         Some(PortOrdersCommand::Complete(order)) => (order, json!({ "status": "completed", "reason": null })),

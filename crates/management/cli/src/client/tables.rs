@@ -33,7 +33,8 @@ pub(crate) struct ApplyArguments {
     /// Fail unless the tables are at this revision.
     #[arg(long, value_name = "REVISION")]
     pub expect: Option<u64>,
-    /// Also overwrite rows that have changed since the files were exported.
+    /// Also overwrite what customers and operators have changed, and rows that have changed since the files were
+    /// exported.
     #[arg(long)]
     pub overwrite: bool,
     /// Do not ask before deleting rows or removing limits.
@@ -67,12 +68,13 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
     }
     let body = json!({ "files": files, "comment": arguments.comment, "who": who() });
     let since: Vec<&str> = marks.iter().map(|mark| mark.digest.as_str()).filter(|_| !arguments.overwrite).collect();
+    let overwrite = if arguments.overwrite && knows_overwrite(client) { "&overwrite=true" } else { "" };
     let path = |dry_run: bool, expect: Option<u64>| {
         let expect = expect.map_or_else(String::new, |expect| format!("&expect={expect}"));
         let since = if since.is_empty() { String::new() } else { format!("&since={}", since.join(",")) };
         let simulate =
             arguments.simulate.as_deref().map_or_else(String::new, |span| format!("&simulate={}", escape(span)));
-        format!("tables?dry_run={dry_run}&prune={}{expect}{since}{simulate}", arguments.prune)
+        format!("tables?dry_run={dry_run}&prune={}{expect}{since}{simulate}{overwrite}", arguments.prune)
     };
     let mut expect = arguments.expect;
     let is_asked = confirm::is_asked(client, arguments.yes);
@@ -94,6 +96,12 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
         marks.iter().for_each(|mark| mark.renew(digest));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether the node has the parameter `overwrite`, which came with products. An older node refuses it, and always
+/// overwrites.
+fn knows_overwrite(client: &Client) -> bool {
+    client.get("products?limit=1").is_ok()
 }
 
 /// Repeats on standard error what a change took away without asking, because scripts often discard the diff. A file

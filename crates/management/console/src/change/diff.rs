@@ -8,6 +8,10 @@ use schema::resource::{Audience, EditAction, JsonRow, RowEdits};
 use serde_json::Value;
 use std::collections::HashMap;
 
+/// The keys that Tandem maintains, which a summary leaves out.
+const MAINTAINED_KEYS: [&str; 5] =
+    ["overrides", "set_by_customer", "set_by_operator", "deleted_by_customer", "saved_settings"];
+
 /// The most characters of one value.
 const MAX_DIFF_VALUE_CHARS: usize = 4000;
 
@@ -47,7 +51,7 @@ pub(super) fn lines(before: &Tables, edits: &RowEdits, reply: &EditReply) -> Vec
 /// Rows are shown without their secrets, so only the request, `sent`, reveals a new one.
 fn differences(section: &TableDescription, above: &str, [old, new, sent]: [&Value; 3], is_new: bool) -> Vec<String> {
     let mut found = Vec::new();
-    for column in section.columns.iter().filter(|column| column.key != "overrides") {
+    for column in section.columns.iter().filter(|column| !MAINTAINED_KEYS.contains(&column.key)) {
         let [old, new, sent] = [old, new, sent].map(|row| &row[column.key]);
         let path = || format!("{above}.{}", column.key);
         let shown = |value: &Value| {

@@ -56,6 +56,7 @@ pub(super) fn percent(share: f64) -> f64 {
 pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decimal::Decimal>) -> Option<LimitUsage> {
     let (balance, mut usages) = (amount::float(&account.balance), Vec::new());
     let tax = account.tax_reserve.as_deref().unwrap_or("0");
+    let undue_fees = account.undue_fees.as_deref().unwrap_or("0");
     let mut of_limit = |used: f64, limit: &Option<String>, name: &str| {
         let Some(limit) = limit.as_deref().map(amount::float) else { return };
         let share = share_of(used, limit);
@@ -64,7 +65,7 @@ pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decim
     };
     of_limit(amount::float(&account.spent_today), &account.daily_spend_limit, "daily limit");
     if account.billing != "prepaid" {
-        of_limit(-balance, &account.credit_limit, "credit limit");
+        of_limit(-balance - amount::float(undue_fees), &account.credit_limit, "credit limit");
     } else if account.unfunded {
         // No balance limits its calls, so none runs out either.
         usages.retain(|daily| daily.share >= 1.0);
@@ -85,7 +86,8 @@ pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decim
         };
         usages.push(LimitUsage { share, text: format!("Runs out {time}") });
     }
-    if warn_below.is_some_and(|threshold| amount::decimal(&account.balance) - amount::decimal(tax) < threshold) {
+    let watched_balance = amount::decimal(&account.balance) - amount::decimal(tax) + amount::decimal(undue_fees);
+    if warn_below.is_some_and(|threshold| watched_balance < threshold) {
         usages.push(LimitUsage { share: NEAR_LIMIT_SHARE, text: "Low balance".to_owned() });
     }
     usages.into_iter().max_by(|a, b| a.share.total_cmp(&b.share))
@@ -122,8 +124,15 @@ pub(crate) fn stats(cx: &Cx, account: &api::Account) -> Markup {
     html! {
         (ui::stat("Balance", amount::markup(&account.balance, currency), terms, StatusColour::Neutral))
         @if let Some(limit) = account.credit_limit.as_deref().filter(|_| account.billing == "postpaid") {
-            @let left = amount::decimal(limit).saturating_add(amount::decimal(&account.balance)).to_string();
+            @let undue_fees = amount::decimal(account.undue_fees.as_deref().unwrap_or("0"));
+            @let left = amount::decimal(limit).saturating_add(amount::decimal(&account.balance) + undue_fees).to_string();
             (ui::stat("Credit left", amount::markup(&left, currency), "Live calls are not counted yet", StatusColour::Neutral))
+        }
+        @if let Some(fees) = &account.undue_fees {
+            (ui::stat("Fees not yet due", amount::markup(fees, currency), "In the balance, but they use no credit", StatusColour::Neutral))
+        }
+        @if let Some(fees) = &account.yearly_fees {
+            (ui::stat("Yearly fees", amount::markup(fees, currency), "Charged in advance", StatusColour::Neutral))
         }
         @if let Some(tax) = &account.tax_reserve {
             (ui::stat("Reserved for tax", amount::markup(tax, currency), "Calls cannot spend it", StatusColour::Neutral))

@@ -9,29 +9,38 @@ use control::changes::setup;
 use control::logins::random_secret;
 use maud::{Markup, html};
 use schema::tables::IndexTerm;
-use schema::{Invoicing, Kind, NumberStatus, Tables, Tax, VersionGate};
+use schema::{Invoicing, Kind, NumberStatus, Product, Tables, Tax, VersionGate};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 /// The hexadecimal digits of a proposed SIP password.
 const GENERATED_SIP_PASSWORD_CHARS: usize = 24;
-/// The choice of no prices, which differs from not having chosen. No deck can have this name.
-const NO_DECK_CHOICE: &str = "-";
+/// The choice of no prices or product, which differs from not having chosen. No row can have this name.
+const NONE_CHOICE: &str = "-";
 /// The most phones of a customer that manages its own service, until the provider allows more.
 const DEFAULT_MAX_PHONES: u32 = 50;
+/// The usual keys of `[account.location]`, with their labels.
+const EMERGENCY_ADDRESS_FIELDS: [(&str, &str); 5] = [
+    ("street", "Street"),
+    ("house_number", "House number"),
+    ("city", "City"),
+    ("state", "State or region"),
+    ("postal_code", "Postal code"),
+];
 
 pub(super) async fn form(cx: Cx) -> Reply {
     let view = cx.view();
     let (tables, company) = (view.tables(), setup::company(view.tables()));
     let country = company.and_then(|it| it.invoice.as_ref()?.country).map_or("", |country| country.as_str());
     let zone = company.and_then(|it| it.timezone.as_deref()).or(cx.zone().iana_name()).unwrap_or("UTC");
-    let lists = setup::price_lists(tables).into_iter().map(|deck| &deck.head);
-    let lists = lists.map(|deck| (&*deck.name, format!("{} ({})", deck.name, deck.currency)));
-    let prices = Field::select(&cx, "sell_deck", "Prices", [("", String::new())].into_iter().chain(lists));
-    let billing = [("postpaid", "Postpaid, up to a credit limit"), ("prepaid", "Prepaid, from an opening balance")];
-    let stock = tables.numbers().find(IndexTerm::Status(NumberStatus::Free)).take(20).map(|did| did.number);
-    let devices = [("pbx", "A PBX (SIP trunk)"), ("phone", "A phone or softphone")];
+    let has_products = !tables.products().is_empty();
+    let limit_hint = if has_products {
+        "Leave it empty for the product's credit limit. Calls stop when it is used up."
+    } else {
+        "Required for postpaid, such as 100. Calls stop when it is used up."
+    };
     let fields = html! {
         (ui::fieldset("Customer", html! {
             (Field::text(&cx, "name", "Account name").required().placeholder("acme")
@@ -43,12 +52,8 @@ pub(super) async fn form(cx: Cx) -> Reply {
                 .hint("For its invoices and daily limits."))
         }))
         (ui::fieldset("Prices and invoices", html! {
-            (prices.choice(NO_DECK_CHOICE, "None: calls are free").required()
-                .value(setup::standard_prices(tables).map_or("", |deck| &*deck.head.name)))
-            (Field::select(&cx, "kind", "Kind", [("business", "Business with phones or a PBX"), ("carrier", "Wholesale carrier")]))
-            (Field::select(&cx, "billing", "Billing", billing))
-            (Field::text(&cx, "limit", "Credit limit or opening balance")
-                .hint("Required for postpaid, such as 100. Calls stop when it is used up."))
+            @if has_products { (product_fields(&cx, tables)) } @else { (own_terms_fields(&cx, tables)) }
+            (Field::text(&cx, "limit", "Credit limit or opening balance").hint(limit_hint))
             (Field::text(&cx, "daily_spend_limit", "Daily spend limit")
                 .hint("Optional. It bounds the damage from fraud."))
             (Field::area(&cx, "invoice.address", "Postal address"))
@@ -57,21 +62,19 @@ pub(super) async fn form(cx: Cx) -> Reply {
                 .hint(usual_tax(company.and_then(|it| it.invoice.as_deref()))))
             (Field::text(&cx, "invoice.tax_id", "Tax ID").hint("Optional. The customer's VAT number."))
         }))
-        (ui::fieldset("Connection", html! {
-            (Field::select(&cx, "device", "Connects with", devices))
-            (Field::text(&cx, "address", "IP address of the PBX").placeholder("192.0.2.10")
-                .hint("With a port if it is not 5060. Leave it empty to use the password."))
-            (Field::text(&cx, "password", "SIP password").value(&random_secret()[..GENERATED_SIP_PASSWORD_CHARS])
-                .hint("For a phone, or a PBX that registers."))
-            (Field::text(&cx, "number", "Phone number").placeholder("+442071230000").suggest(stock)
-                .hint("The customer receives its calls, and presents it as caller ID. \
-                    Add its emergency location afterwards, under Numbers."))
+        (ui::fieldset("Connection", connection_fields(&cx, tables)))
+        (ui::fieldset("Emergency address", html! {
+            @for (key, label) in EMERGENCY_ADDRESS_FIELDS { (Field::text(&cx, &format!("location.{key}"), label)) }
         }))
-        @if !VersionGate::from(&cx.tables().cluster()).has("self_service") {
-            (Field::checkbox(&cx, "self_service", "The customer manages its own service").value("true")
-                .hint("In the portal: phones, groups, menus, recordings, allowed countries, API keys and colleagues."))
-        }
-        (ui::more(&cx, "More settings", unusual_fields(&cx, tables)))
+        @if !has_products { (self_service_field(&cx)) }
+        (ui::more(&cx, "More settings", html! {
+            (unusual_fields(&cx, tables))
+            @if has_products {
+                (ui::fieldset("Terms without a product", html! {
+                    (own_terms_fields(&cx, tables)) (channels_field(&cx)) (self_service_field(&cx))
+                }))
+            }
+        }))
     };
     let body = html! {
         @if company.is_none() {
@@ -84,12 +87,66 @@ pub(super) async fn form(cx: Cx) -> Reply {
     cx.page("Add customer", body)
 }
 
+fn product_fields(cx: &Cx, tables: &Tables) -> Markup {
+    let names = [""].into_iter().chain(tables.products().keys().map(|name| &**name)).map(|name| (name, name));
+    html! {
+        (Field::select(cx, "product", "Product", names).choice(NONE_CHOICE, "None: the terms under More settings").required())
+        (Field::number(cx, "product_channels", "Channels").hint("Leave it empty for the product's."))
+    }
+}
+
+/// The terms that a product would supply.
+fn own_terms_fields(cx: &Cx, tables: &Tables) -> Markup {
+    let lists = setup::price_lists(tables).into_iter().map(|deck| &deck.head);
+    let lists = lists.map(|deck| (&*deck.name, format!("{} ({})", deck.name, deck.currency)));
+    let mut prices = Field::select(cx, "sell_deck", "Prices", [("", String::new())].into_iter().chain(lists))
+        .choice(NONE_CHOICE, "None: calls are free")
+        .value(setup::standard_prices(tables).map_or("", |deck| &*deck.head.name));
+    // A browser would not send a form with an empty required field that is folded away.
+    if tables.products().is_empty() {
+        prices = prices.required();
+    }
+    let billing = [("postpaid", "Postpaid, up to a credit limit"), ("prepaid", "Prepaid, from an opening balance")];
+    html! {
+        (prices)
+        (Field::select(cx, "kind", "Kind", [("business", "Business with phones or a PBX"), ("carrier", "Wholesale carrier")]))
+        (Field::select(cx, "billing", "Billing", billing))
+    }
+}
+
+fn connection_fields(cx: &Cx, tables: &Tables) -> Markup {
+    let stock = tables.numbers().find(IndexTerm::Status(NumberStatus::Free)).take(20).map(|did| did.number);
+    let devices = [("pbx", "A PBX (SIP trunk)"), ("phone", "A phone or softphone")];
+    html! {
+        (Field::select(cx, "device", "Connects with", devices))
+        (Field::text(cx, "address", "IP address of the PBX").placeholder("192.0.2.10")
+            .hint("With a port if it is not 5060. Leave it empty to use the password."))
+        (Field::text(cx, "password", "SIP password").value(&random_secret()[..GENERATED_SIP_PASSWORD_CHARS])
+            .hint("For a phone, or a PBX that registers."))
+        (Field::text(cx, "number", "Phone number").placeholder("+442071230000").suggest(stock)
+            .hint("The customer receives its calls, and presents it as caller ID."))
+    }
+}
+
+fn self_service_field(cx: &Cx) -> Markup {
+    html! {
+        @if !VersionGate::from(&cx.tables().cluster()).has("self_service") {
+            (Field::checkbox(cx, "self_service", "The customer manages its own service").value("true")
+                .hint("In the portal: phones, groups, menus, recordings, allowed countries, API keys and colleagues."))
+        }
+    }
+}
+
 fn usual_tax(seller: Option<&Invoicing>) -> String {
     match seller.map(|seller| &seller.customer_taxes[..]).unwrap_or_default() {
         [] => "If it is empty, no tax is charged.".to_owned(),
         [Tax { name, percent: Some(percent), .. }] => format!("If it is empty, your {name} of {percent} % applies."),
         _ => "If it is empty, your company's taxes apply.".to_owned(),
     }
+}
+
+fn channels_field(cx: &Cx) -> Markup {
+    html! { (Field::number(cx, "channels", "Channels").value("10").hint("Concurrent calls. 0 is unlimited.")) }
 }
 
 fn unusual_fields(cx: &Cx, tables: &Tables) -> Markup {
@@ -99,7 +156,7 @@ fn unusual_fields(cx: &Cx, tables: &Tables) -> Markup {
     html! {
         div.fields {
             (Field::row(cx, "plan", "Routing plan", Kind::Plan, None).choice("", "None: no outbound calls").value(plan))
-            (Field::number(cx, "channels", "Channels").value("10").hint("Concurrent calls. 0 is unlimited."))
+            @if tables.products().is_empty() { (channels_field(cx)) }
             (Field::text(cx, "currency", "Currency").placeholder("That of its prices"))
             (Field::select(cx, "seller", "Invoiced by", names).choice("", "Nobody: no invoices")
                 .value(sellers.first().map_or("", |it| &*it.name)))
@@ -137,15 +194,40 @@ fn tax(cx: &Cx, seller: Option<&Invoicing>) -> Result<Value, Problem> {
     Ok(json!([tax]))
 }
 
-fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
-    let (view, billing, country) = (cx.view(), cx.required("billing")?, cx.required("country")?);
-    let lacks_limit = billing != "prepaid" && cx.value("limit").is_none();
+fn product(cx: &Cx) -> Result<Option<Arc<Product>>, Problem> {
+    let Some(name) = cx.value("product").filter(|name| *name != NONE_CHOICE) else { return Ok(None) };
+    match cx.view().tables().products().get(name) {
+        Some(product) => Ok(Some(Arc::clone(product))),
+        None => Err(Problem::new(422, format!("there is no product `{name}`")).field("product")),
+    }
+}
 
-    let deck = Some(cx.required("sell_deck")?).filter(|deck| *deck != NO_DECK_CHOICE);
+/// The account's emergency address; null if none is entered.
+fn location(cx: &Cx, country: &str) -> Value {
+    let mut location = Value::Null;
+    for (key, _) in EMERGENCY_ADDRESS_FIELDS {
+        if let Some(part) = cx.value(&format!("location.{key}")) {
+            location["country"] = json!(country);
+            location[key] = json!(part);
+        }
+    }
+    location
+}
+
+fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
+    let (view, product, country) = (cx.view(), product(cx)?, cx.required("country")?);
+    let (billing, deck) = match &product {
+        Some(product) => (product.billing.as_str(), product.sell_deck.as_deref()),
+        None => (cx.required("billing")?, Some(cx.required("sell_deck")?).filter(|deck| *deck != NONE_CHOICE)),
+    };
+    let has_limit = cx.value("limit").is_some() || product.as_ref().is_some_and(|it| it.credit_limit.is_some());
+    let lacks_limit = billing != "prepaid" && !has_limit;
+
     let seller = cx.value("seller").and_then(|name| view.account(name));
+    let of_deck = deck.and_then(|name| view.deck(name)).map(|deck| deck.head.currency);
     let currency = match cx.value("currency") {
         Some(text) => text.to_uppercase().parse().ok(),
-        None => deck.and_then(|name| view.deck(name)).map(|deck| deck.head.currency).or(seller.map(|it| it.currency)),
+        None => product.as_ref().and_then(|it| it.currency).or(of_deck).or(seller.map(|it| it.currency)),
     };
     let currency: schema::Currency = currency.ok_or_else(|| {
         Problem::new(422, "the account needs a currency").field("currency").hint("write three letters, such as EUR")
@@ -154,7 +236,8 @@ fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
         true => Err(Problem::new(422, "a postpaid account needs a credit limit").field("limit")),
         false => amount(cx, "limit", "limit or balance", currency),
     };
-    let (daily, channels) = (amount(cx, "daily_spend_limit", "daily limit", currency), cx.parsed::<u32>("channels"));
+    let daily = amount(cx, "daily_spend_limit", "daily limit", currency);
+    let channels = cx.parsed::<u32>(if product.is_some() { "product_channels" } else { "channels" });
     let tax = tax(cx, seller.and_then(|it| it.invoice.as_deref()));
     Problem::unless_none(
         [limit.as_ref().err(), daily.as_ref().err(), channels.as_ref().err(), tax.as_ref().err()]
@@ -174,22 +257,31 @@ fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
         "tax_id": cx.value("invoice.tax_id"),
         "tax": tax?,
     });
-    Ok(json!({
+    let mut row = json!({
         "name": name,
         "currency": currency,
-        "kind": cx.value("kind").filter(|_| cx.supports_account_kinds()),
-        "billing": billing,
         (if billing == "prepaid" { "balance" } else { "credit_limit" }): limit?,
         "daily_spend_limit": daily?,
         "channels": channels?,
-        "sell_deck": deck,
         "plan": cx.value("plan"),
+        "location": location(cx, country),
         "numbering": { "country": country },
         "timezone": cx.value("timezone").map(ui::zone_of_city),
         "email": cx.lines("email"),
         "invoice": invoice,
-        "self_service": cx.value("self_service").and(Some(rights)),
-    }))
+    });
+    if let Some(product) = &product {
+        row["product"] = json!(product.name);
+        if product.plan.is_some() {
+            row["plan"] = Value::Null;
+        }
+    } else {
+        row["kind"] = json!(cx.value("kind").filter(|_| cx.supports_account_kinds()));
+        row["billing"] = json!(billing);
+        row["sell_deck"] = json!(deck);
+        row["self_service"] = json!(cx.value("self_service").and(Some(rights)));
+    }
+    Ok(row)
 }
 
 /// The address of the PBX, if it does not register.
@@ -220,10 +312,12 @@ pub(super) async fn create(cx: Cx) -> Reply {
     let password = if address.is_none() { Some(cx.required("password")?) } else { None };
     let (kind, device) =
         if is_phone { (Kind::User, format!("{name}.phone")) } else { (Kind::Trunk, format!("{name}-pbx")) };
+    let product = product(&cx)?;
+    let plan = product.as_ref().and_then(|product| product.plan.as_deref()).or(cx.value("plan"));
     let mut row = json!({
         "name": device,
         "account": name,
-        "ingress": { "plan": cx.value("plan"), "caller_policy": "owned", "default_caller": number },
+        "ingress": { "plan": plan, "caller_policy": "owned", "default_caller": number },
     });
     match address {
         Some(_) if is_phone => {

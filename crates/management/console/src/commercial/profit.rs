@@ -118,7 +118,7 @@ fn stats(total: &ReportRow) -> Markup {
         None => ("What vendors charge".to_owned(), StatusColour::Neutral),
     };
     ui::stats(html! {
-        (ui::stat("Revenue", money(&total.revenue), "From calls, less bundle credits, without fees", StatusColour::Neutral))
+        (ui::stat("Revenue", money(&total.revenue), "From calls and fees, less bundle credits", StatusColour::Neutral))
         (ui::stat("Cost", money(&total.cost), cost_note, cost_tone))
         (ui::stat("Profit", money(&total.profit), margin, tone))
         (ui::stat(

@@ -43,6 +43,12 @@ pub(super) fn terms(cx: &Cx, account: &Account, is_customer: bool) -> Markup {
                 a href=(url("/network-test", &[("account", name)])) { "Network tests" }
             }
         };
+        if let Some(product) = &account.product {
+            facts.push((
+                "Product",
+                html! { a href=(row_url(&RowKey::Product(product.name.clone()))) { (product.name) } },
+            ));
+        }
         facts.extend([
             ("Prices", account.sell_deck.as_deref().map_or_else(none, deck)),
             ("Routing plan", account.plan.as_ref().map_or_else(none, plan)),
@@ -76,6 +82,14 @@ pub(super) fn limits(cx: &Cx, account: &Account, is_customer: bool) -> Markup {
         names => html! { (ui::shortened(names, 200)) },
     };
     let mut facts = vec![("Channels", count(account.channels)), ("Calls per second", count(account.cps))];
+    let further_limits = [
+        ("Burst channels", account.limits.burst_channels),
+        ("Inbound channels", account.limits.inbound_channels),
+        ("Outbound channels", account.limits.outbound_channels),
+        ("Channels per line", account.limits.line_channels),
+        ("Channels per number", account.limits.number_channels),
+    ];
+    facts.extend(further_limits.into_iter().filter(|(_, limit)| *limit > 0).map(|(name, limit)| (name, count(limit))));
     if is_customer {
         facts.extend(account.credit_limit.map(|limit| ("Credit", money(limit))));
         facts.extend([

@@ -29,6 +29,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
         (Field::text(&cx, "label", "Label").hint("For rows without one."))
         (ui::more(&cx, "Customer and destination for rows without one", assignment))
         (ui::more(&cx, "Columns", headers))
+        (Field::checkbox(&cx, "overwrite", "Overwrite what customers have changed"))
     };
     cx.page("Import numbers", super::preview_form(&cx, fields))
 }

@@ -159,6 +159,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
         @if may_change(&cx) {
             (ui::link_button(row_url(&RowKey::Port(order.name.clone())), "Edit"))
             @if order.status == PortStatus::Rejected { (step("resubmit", "Resubmit", StatusColour::Neutral)) }
+            @if order.status == PortStatus::Completed { (step("reopen", "Reopen", StatusColour::Neutral)) }
             @if order.is_open() {
                 (step("complete", "Cut over now", StatusColour::Neutral))
                 (step("cancel", "Cancel order", StatusColour::Bad))
@@ -195,7 +196,7 @@ pub(super) async fn advance(cx: Cx) -> Reply {
             json!({ "status": "confirmed", "confirmed_at": api::show_time(at), "reason": null })
         }
         "reject" => json!({ "status": "rejected", "confirmed_at": null, "reason": cx.required("reason")? }),
-        "resubmit" => json!({ "status": "requested", "confirmed_at": null, "reason": null }),
+        "resubmit" | "reopen" => json!({ "status": "requested", "confirmed_at": null, "reason": null }),
         "complete" => json!({ "status": "completed", "reason": null }),
         "cancel" => json!({ "status": "cancelled" }),
         "split" => {

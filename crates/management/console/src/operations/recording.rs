@@ -1,10 +1,12 @@
 //! The player on the page of a recorded call.
 
+use crate::change::ConfirmationPage;
 use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply};
 use api::Scope;
 use control::pbx::recordings::{self, WAV_MEDIA_TYPE};
 use maud::{Markup, html};
+use schema::CustomerRight;
 
 /// The card of an ended call's recording, for the call's page.
 pub(crate) async fn card(cx: &Cx, id: &str) -> Markup {
@@ -39,7 +41,40 @@ pub(crate) async fn card(cx: &Cx, id: &str) -> Markup {
         }
         p.footnote { (ui::duration(recording.duration_ms)) ", with the caller on the left. Listening is audited." }
     };
-    ui::card_with("Recording", ui::link_button(&url, "Download"), body)
+    let may_delete = if is_customer { cx.has(CustomerRight::DeleteRecordings) } else { cx.may(Scope::Tables) };
+    let actions = html! {
+        (ui::link_button(&url, "Download"))
+        @if may_delete {
+            (ui::action(cx, format!("{url}/delete"), "Delete", StatusColour::Bad))
+        }
+    };
+    ui::card_with("Recording", actions, body)
+}
+
+fn call_url(cx: &Cx) -> String {
+    cx.path().trim_end_matches("/recording/delete").to_owned()
+}
+
+pub(crate) async fn delete(cx: Cx) -> Reply {
+    let warning = "this cannot be undone".to_owned();
+    ConfirmationPage::new("Delete a recording")
+        .warnings(vec![warning])
+        .button("Delete")
+        .without_comment()
+        .confirm(&cx)?;
+    // A deletion writes its own entry.
+    cx.skip_audit();
+    recordings::delete(cx.control(), &cx.view(), (cx.principal(), cx.auditor()), cx.param("id")).await?;
+    cx.redirect(call_url(&cx), "The recording is deleted.")
+}
+
+/// Back, Reload and errors on the confirmation of a deletion lead here.
+pub(crate) async fn show_deletion(cx: Cx) -> Reply {
+    let back = call_url(&cx);
+    if cx.problem.is_none() {
+        return cx.redirect(back, "");
+    }
+    cx.page("Delete a recording", ui::link_button(back, "Back to the call"))
 }
 
 pub(crate) async fn audio(cx: Cx) -> Reply {

@@ -163,3 +163,38 @@ pub(super) async fn forward(cx: Cx) -> Reply {
         .await?;
     cx.redirect("/portal/numbers", &format!("The forwarding of {number} is changed."))
 }
+
+pub(super) async fn diversion(cx: Cx) -> Reply {
+    let shown = own_row(&cx, Kind::Account, cx.account()?)?;
+    let current = shown.row["divert"].as_str().unwrap_or_default();
+    let choices = choices(&own_destinations(cx.view().tables(), cx.account()?), current, Some("Do not divert"));
+    let fields = html! {
+        (ui::etag(&cx, &shown.key))
+        div.pair {
+            (Field::select(&cx, "divert", "Divert all calls to", choices).value(current))
+            (Field::text(&cx, "divert_number", "Or to another number").placeholder("+447700900123"))
+        }
+    };
+    let body = html! {
+        p.muted {
+            "For an outage of your office. Your numbers keep their own settings. "
+            "A call that is diverted to another number is charged like a call from you to that number."
+        }
+        (form_card(&cx, "Preview", fields))
+    };
+    cx.page("Divert all numbers", body)
+}
+
+pub(super) async fn divert(cx: Cx) -> Reply {
+    let to = match cx.phone_number("divert_number")? {
+        Some(number) => Some(format!("number:{number}")),
+        None => cx.value("divert").map(str::to_owned),
+    };
+    let (title, done) = match to {
+        Some(_) => ("Divert all numbers", "The diversion is in effect."),
+        None => ("End the diversion", "The diversion has ended."),
+    };
+    let key = own_row(&cx, Kind::Account, cx.account()?)?.key;
+    Change::new(title).patch(key, json!({ "divert": to }), cx.value("etag")).commit(&cx).await?;
+    cx.redirect(cx.path(), done)
+}

@@ -1,4 +1,4 @@
-//! The settings of a customer's account: the countries that it can call, and its notifications.
+//! The settings of a customer's account: its channels, the countries that it can call, blocked callers and notifications.
 
 use super::own_row;
 use crate::change::Change;
@@ -7,9 +7,12 @@ use crate::row_form::RowForm;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
 use api::Problem;
+use ledger::Subscription;
+use ledger::credit::Calendar;
 use maud::html;
-use schema::{Country, Kind, RowKey};
+use schema::{Country, FeeUnit, Kind, RowKey};
 use serde_json::json;
+use std::fmt::Write as _;
 
 pub(super) async fn countries(cx: Cx) -> Reply {
     let view = cx.view();
@@ -50,6 +53,56 @@ pub(super) async fn change_countries(cx: Cx) -> Reply {
     let (key, patch) = (own_row(&cx, Kind::Account, cx.account()?)?.key, json!({ "customer_countries": ticked }));
     Change::new("Change the allowed countries").patch(key, patch, cx.value("etag")).commit(&cx).await?;
     cx.redirect(cx.path(), "The allowed countries are changed.")
+}
+
+pub(super) async fn channels(cx: Cx) -> Reply {
+    let view = cx.view();
+    let account = view.account(cx.account()?).ok_or_else(|| Problem::new(404, "there is no such account"))?;
+    let (rights, today) = (account.rights(), Calendar::of(account.timezone.as_deref()).day(api::now()));
+    let mut hint = format!("Concurrent calls, from {} to {}.", rights.min_channels.max(1), rights.max_channels);
+    for fee in Subscription::of(view.tables(), account).lines.iter().filter(|fee| fee.per == FeeUnit::Channel) {
+        let price = ledger::shown(fee.price_on(today), Some(account.currency));
+        let _ = write!(hint, " Each costs {price} {} a {}, pro rata.", account.currency, fee.every);
+    }
+    let fields = html! {
+        (ui::etag(&cx, &RowKey::Account(account.name.clone())))
+        @if let Some(product) = &account.product { p { "Your product is " strong { (product.name) } "." } }
+        (Field::number(&cx, "channels", "Channels").value(account.channels).required().hint(hint))
+    };
+    cx.page("Channels", form_card(&cx, "Preview", fields))
+}
+
+pub(super) async fn change_channels(cx: Cx) -> Reply {
+    cx.required("channels")?;
+    let (key, patch) = (RowKey::Account(cx.account()?.into()), json!({ "channels": cx.parsed::<u32>("channels")? }));
+    Change::new("Change the channels").patch(key, patch, cx.value("etag")).commit(&cx).await?;
+    cx.redirect(cx.path(), "The channels are changed.")
+}
+
+pub(super) async fn blocked_callers(cx: Cx) -> Reply {
+    let view = cx.view();
+    let account = view.account(cx.account()?).ok_or_else(|| Problem::new(404, "there is no such account"))?;
+    let blocked: Vec<String> = account.blocked_callers.iter().map(|prefix| format!("+{prefix}")).collect();
+    let hint = "One per line, with + and the country code. A beginning such as +4470 blocks all numbers that have it.";
+    let fields = html! {
+        (ui::etag(&cx, &RowKey::Account(account.name.clone())))
+        (Field::area(&cx, "blocked_callers", "Reject calls from").value(blocked.join("\n")).hint(hint))
+    };
+    cx.page("Blocked callers", form_card(&cx, "Save", fields))
+}
+
+pub(super) async fn change_blocked_callers(cx: Cx) -> Reply {
+    let mut prefixes = Vec::new();
+    for line in cx.lines("blocked_callers") {
+        let Some(digits) = line.strip_prefix('+') else {
+            let problem = Problem::new(422, format!("`{line}` has no country code")).field("blocked_callers");
+            return Err(problem.hint("write it like +441632960001").into());
+        };
+        prefixes.push(digits.replace("(0)", "").replace([' ', '-', '(', ')', '/'], ""));
+    }
+    let (key, patch) = (RowKey::Account(cx.account()?.into()), json!({ "blocked_callers": prefixes }));
+    Change::new("Change the blocked callers").patch(key, patch, cx.value("etag")).apply(&cx).await?;
+    cx.redirect(cx.path(), "The blocked callers are changed.")
 }
 
 fn notification_form(cx: &Cx) -> Result<RowForm, Problem> {

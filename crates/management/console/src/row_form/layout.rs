@@ -5,14 +5,26 @@ use schema::{CustomerRight, Kind, SelfService};
 use serde_json::Value;
 
 /// The keys that forms leave alone: hashes follow the password, and Tandem or imports write the others.
-const KEYS_OMITTED_FROM_FORMS: [&str; 8] =
-    ["device", "logo", "ha1", "ha1_sha256", "import", "audio", "file", "overrides"];
+const KEYS_OMITTED_FROM_FORMS: [&str; 12] = [
+    "device",
+    "logo",
+    "ha1",
+    "ha1_sha256",
+    "import",
+    "audio",
+    "file",
+    "overrides",
+    "set_by_customer",
+    "set_by_operator",
+    "deleted_by_customer",
+    "saved_settings",
+];
 
 /// The columns that most rows of a table need. Any other table shows its required and its first few columns.
 const PRIMARY_FORM_COLUMNS: &[(Kind, &str)] = &[
     (
         Kind::Account,
-        "name kind currency billing credit_limit daily_spend_limit channels sell_deck plan numbering.country timezone email",
+        "name product kind currency billing credit_limit daily_spend_limit channels sell_deck plan numbering.country timezone email",
     ),
     (
         Kind::Trunk,
@@ -31,6 +43,7 @@ const PRIMARY_FORM_COLUMNS: &[(Kind, &str)] = &[
         Kind::Queue,
         "name account extension ring ring_seconds wrap_up_seconds music max_callers max_wait_seconds on_overflow agents",
     ),
+    (Kind::Product, "name description currency billing credit_limit sell_deck plan channels line_channels fee"),
     (Kind::Deck, "name currency base"),
     (Kind::Rate, "prefix destination rate connect_fee initial next from"),
     (Kind::Plan, "name order margin health"),
@@ -105,7 +118,7 @@ impl<'f> FormLayout<'f> {
         // A list is changed as a whole.
         let changed = path.split('[').next().unwrap_or(path);
         let mut inner = column.nested().into_iter().flat_map(|section| &section.columns);
-        CustomerRight::of_column(self.kind, changed).is_some_and(|right| rights.grants(right))
+        CustomerRight::of_column(self.kind, changed).any(|right| rights.grants(right))
             || inner.any(|inner| self.is_granted(rights, inner, &format!("{path}.{}", inner.key)))
             || (self.is_new && matches!(path, "name" | "password"))
     }

@@ -1,19 +1,16 @@
 //! Converts the ledger's account data to API types.
 
+use super::credit_forecast::CreditUse;
 use api::Problem;
 use api::show_time;
-use jiff::Timestamp;
-use jiff::tz::TimeZone;
 use ledger::credit::{Calendar, Day, Money};
 use ledger::{Ledger, Payment, shown as amount, vendor};
 use primitives::clock::Wall;
 use rating::exchange;
 use schema::document::nearest;
 use schema::tables::IndexTerm;
-use schema::{Account, Billing, Currency, Name, Tables};
+use schema::{Account, Billing, Currency, FeePeriod, Name, Tables};
 use std::collections::BTreeSet;
-
-const HOUR_MS: u64 = 3_600_000;
 
 /// The configured accounts, and removed accounts that still have a balance, whose names `selects` accepts.
 pub fn all(tables: &Tables, ledger: &Ledger, now: Wall, selects: impl Fn(&str) -> bool) -> Vec<api::Account> {
@@ -63,7 +60,8 @@ pub async fn add_running_costs(
     Ok(running.missing)
 }
 
-fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
+/// An account's balance, limits and forecast.
+pub(crate) fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
     let (books, currency) = (ledger.books(), Some(account.currency));
     let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
     let balance = books.book(&account.name).map_or(opening, ledger::credit::AccountBook::balance);
@@ -71,11 +69,23 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
     let spent = books.book(&account.name).map_or(Money::ZERO, |book| book.spent_on(today));
     let written = |limit: Option<_>| limit.map(|limit| amount(Money::of_charge(limit), currency));
     let tax = ledger.tax_reserve(&account.name);
-    // A postpaid account without a credit limit never runs out.
-    let left = match account.billing {
-        Billing::Prepaid => Some(balance - tax),
-        Billing::Postpaid => account.credit_limit.map(|limit| balance + Money::of_charge(limit)),
-    };
+    let undue_fees = books.book(&account.name).map_or(Money::ZERO, ledger::credit::AccountBook::undue_fees);
+    let subscription = ledger.subscription(&account.name);
+    let fees_per = |every| subscription.map(|fees| fees.total(every, today));
+    // An account without a limit never runs out.
+    let forecast = books.terms(account).credit.and_then(|credit| {
+        let upcoming_fees = ledger.upcoming_fees(&account.name);
+        let last_day = upcoming_fees.last().map_or(today, |(day, _)| *day);
+        let credit_use = CreditUse {
+            left: balance + credit - tax,
+            spent_today: spent,
+            upcoming_fees: &upcoming_fees,
+            later_monthly_fees: subscription.map_or(Money::ZERO, |fees| fees.average_per_month(last_day)),
+            timezone: account.timezone.as_deref(),
+        };
+        credit_use.forecast(now)
+    });
+    let stopping_fees = forecast.and_then(|forecast| forecast.stopping_fees);
     api::Account {
         name: account.name.to_string(),
         billing: account.billing.as_str().to_owned(),
@@ -88,10 +98,15 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
         tax_reserve: (tax > Money::ZERO).then(|| amount(tax, currency)),
         spent_today: amount(spent, currency),
         running_cost: None,
-        lasts_hours: left.and_then(|left| lasts(left, spent, since_midnight(account.timezone.as_deref(), now))),
+        lasts_hours: forecast.map(|forecast| forecast.hours),
+        stopped_by_fees_on: stopping_fees.map(|(day, _)| day.to_string()),
+        stopping_fees: stopping_fees.map(|(_, fees)| amount(fees, currency)),
+        undue_fees: (undue_fees > Money::ZERO).then(|| amount(undue_fees, currency)),
+        product: account.product.as_ref().map(|product| product.name.to_string()),
         credit_limit: written(account.credit_limit),
         daily_spend_limit: written(account.daily_spend_limit),
-        monthly_fees: ledger.subscription(&account.name).map(|fees| amount(fees.per_month(), currency)),
+        monthly_fees: fees_per(FeePeriod::Month).map(|fees| amount(fees, currency)),
+        yearly_fees: fees_per(FeePeriod::Year).filter(|fees| *fees > Money::ZERO).map(|fees| amount(fees, currency)),
         bundle_usage: crate::billing::ledger_entries::bundle_usage(account, ledger, today),
         vendor: vendor_balance(account, ledger, today),
     }
@@ -117,26 +132,6 @@ pub(crate) fn left(account: &Account, ledger: &Ledger, now: Wall) -> Option<Mone
     let balance = terms.credit.map(|credit| book.map_or(opening, ledger::credit::AccountBook::balance) + credit);
     let of_day = terms.daily.map(|daily| daily - book.map_or(Money::ZERO, |book| book.spent_on(today)));
     balance.into_iter().chain(of_day).min()
-}
-
-/// How many whole hours the remaining credit `left` lasts at today's spending rate. `age_ms` is the time since
-/// midnight.
-fn lasts(left: Money, spent: Money, age_ms: u64) -> Option<u64> {
-    if spent <= Money::ZERO {
-        return None;
-    }
-    let (left, spent) = (u128::try_from(left.0).unwrap_or(0), u128::try_from(spent.0).ok()?);
-    // Spending in the first minutes of a day is not representative.
-    let hours = left * u128::from(age_ms.max(HOUR_MS)) / (spent * u128::from(HOUR_MS));
-    Some(u64::try_from(hours).unwrap_or(u64::MAX))
-}
-
-fn since_midnight(zone: Option<&str>, now: Wall) -> u64 {
-    let zone = zone.and_then(|name| TimeZone::get(name).ok()).unwrap_or(TimeZone::UTC);
-    let time = i64::try_from(now.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
-    let time = time.to_zoned_datetime(zone);
-    let begun = time.start_of_day().map_or(time.timestamp(), |begun| begun.timestamp());
-    u64::try_from(time.timestamp().as_millisecond() - begun.as_millisecond()).unwrap_or(0)
 }
 
 /// A posted payment, with its amount in the notation of `currency`.
@@ -222,6 +217,8 @@ impl BalanceAdvice {
         for account in changed.into_iter().filter_map(|name| after.accounts().get(name)) {
             advice.warnings.extend(without_exchange_rate(after, account, now));
             advice.warnings.extend(forwards_for_free(after, account));
+            advice.warnings.extend(has_unsold_trunk(after, account));
+            advice.warnings.extend(fees_exceed_limit(after, account, now));
             if is_unfunded(account, ledger) {
                 advice.warnings.push(format!(
                     "account {}: it is prepaid but has no balance, so its credit is unlimited until its first payment; \
@@ -273,6 +270,39 @@ fn forwards_for_free(tables: &Tables, account: &Account) -> Option<String> {
             account.name
         )
     })
+}
+
+/// A warning if an account that pays per line has a trunk, whose calls nothing limits.
+fn has_unsold_trunk(tables: &Tables, account: &Account) -> Option<String> {
+    if account.channels > 0 || account.fees.iter().all(|fee| fee.per != schema::FeeUnit::Line) {
+        return None;
+    }
+    let trunk = tables.trunks().find(IndexTerm::Account(&account.name)).find(|trunk| trunk.channels == 0)?;
+    Some(format!(
+        "account {}: it pays per line, but trunk {} is no line, so its calls have no fee and no limit; choose another \
+         product, or set `channels`",
+        account.name, trunk.name
+    ))
+}
+
+/// A warning if fees alone use up a postpaid credit limit. The second month's are charged before the first invoice
+/// exists.
+fn fees_exceed_limit(tables: &Tables, account: &Account, now: Wall) -> Option<String> {
+    if account.billing != Billing::Postpaid || account.defers_fees() || account.fees.is_empty() {
+        return None;
+    }
+    let limit = Money::of_charge(account.credit_limit?);
+    let fees = ledger::Subscription::of(tables, account).average_per_month(Calendar::of(None).day(now));
+    if fees == Money::ZERO || limit > fees + fees {
+        return None;
+    }
+    Some(format!(
+        "account {}: its fees of {} {} a month are charged in advance, so they can use up its `credit_limit` before an \
+         invoice is due; set `defer_fees`, or allow two months of fees besides its calls",
+        account.name,
+        amount(fees, Some(account.currency)),
+        account.currency
+    ))
 }
 
 /// A warning if the account has a fee per channel, but no channel limit to count.
@@ -375,19 +405,14 @@ mod tests {
     }
 
     #[test]
-    fn credit_runway_follows_todays_spending_rate() {
-        let hours = |hours: u64| hours * HOUR_MS;
-        assert_eq!(lasts(Money(100), Money(60), hours(6)), Some(10), "ten an hour");
-        assert_eq!(lasts(Money(109), Money(60), hours(6)), Some(10), "whole hours");
-        assert_eq!(lasts(Money(100), Money(60), 60_000), Some(1), "as if it had been an hour");
-        assert_eq!(lasts(Money(-5), Money(60), hours(6)), Some(0));
-        assert_eq!(lasts(Money(100), Money(0), hours(6)), None);
-    }
-
-    #[test]
-    fn a_day_begins_by_the_time_zone() {
-        let now = api::parse_time("2026-07-01T23:30:00Z").expect("a time");
-        assert_eq!(since_midnight(None, now), 23 * HOUR_MS + HOUR_MS / 2);
-        assert_eq!(since_midnight(Some("Europe/Berlin"), now), HOUR_MS + HOUR_MS / 2);
+    fn credit_limit_below_two_months_of_fees_gets_a_warning() {
+        let warnings = |limit: u32| {
+            let text = format!(
+                "[[account]]\nname = 'a'\ncurrency = 'EUR'\ncredit_limit = '{limit}'\nfee = [{{ name = 'f', amount = '300' }}]"
+            );
+            BalanceAdvice::on(&Tables::default(), &tables(&text), &Ledger::default(), Wall(0)).warnings.concat()
+        };
+        assert!(warnings(600).contains("fees of 300.00 EUR a month"), "{}", warnings(600));
+        assert_eq!(warnings(601), "");
     }
 }

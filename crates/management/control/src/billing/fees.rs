@@ -1,4 +1,4 @@
-//! The Raft leader's duties of posting monthly fees, and of refunding the texts of failed nodes.
+//! The Raft leader's duties of posting fees, and of refunding the texts of failed nodes.
 
 use crate::clock::{ClockPurpose, ClusterClock};
 use ledger::Subscriptions;

@@ -23,11 +23,11 @@ pub fn entry(entry: &LedgerEntry, currency: Option<Currency>) -> api::LedgerEntr
         EntryKind::Payment(payment) => {
             api::LedgerEntry { reason: Some(payment.correction.clone()), ..common("correction", &payment.reference) }
         }
-        EntryKind::Fee { name, per, price, quantity } => api::LedgerEntry {
+        EntryKind::Fee { name, per, price, quantity, year } => api::LedgerEntry {
             per: Some(per.to_string()),
             price: Some(shown(*price, currency)),
             quantity: Some(*quantity),
-            through: Some(Day(entry.day.month().end.0 - 1).to_string()),
+            through: Some(Day(year.as_ref().map_or(entry.day.month().end, |year| year.end).0 - 1).to_string()),
             ..common("fee", name)
         },
         EntryKind::Bundle { name, seconds } => api::LedgerEntry { seconds: Some(*seconds), ..common("bundle", name) },

@@ -7,6 +7,7 @@
 use crate::changes::essential_calls::{
     check_gateways, find_new_demands, find_rewritten_emergency_numbers, findings, to_dry_run,
 };
+use crate::changes::fee_advice::FeeChanges;
 use crate::changes::forecast::{self, DeckChangeForecast, MAX_QUICK_FORECAST_RATE_LOOKUPS};
 use api::Problem;
 use ledger::PaymentError;
@@ -54,12 +55,11 @@ impl ChangeAdvice {
         document: &Document,
         prune: bool,
     ) -> Result<Self, Vec<schema::Error>> {
-        let mut after = view.tables().clone();
-        after.apply_unchecked(
-            &view.tables().plan_change(document, if prune { ApplyScope::Declare } else { ApplyScope::Merge })?,
-        );
+        let scope = if prune { ApplyScope::Declare } else { ApplyScope::Merge };
+        let (after, kept) = view.tables().with_document(document, scope)?;
         let difference = TablesDiff::between(view, &after);
-        let advice = difference.advice(handle, Some(document), None);
+        let mut advice = difference.advice(handle, Some(document), None);
+        advice.warnings.splice(..0, kept.lines());
         let losses = [view.tables().losses(&after), advice.losses, revoked_tokens(handle, &after)].concat();
         Ok(Self { notes: document.not_in_force(), losses, after: Some(Arc::clone(difference.view())), ..advice })
     }
@@ -204,6 +204,7 @@ impl<'v> TablesDiff<'v> {
             warnings.extend(self.prices(customers, document, reported));
         }
         warnings.extend(money.warnings);
+        warnings.extend(FeeChanges::between(before, after, &self.rows, &handle.ledger()).describe_for_provider());
         warnings.extend(crate::changes::invoice_advice::warnings(before, after, &self.rows));
         warnings.extend(self.broken_calls(handle));
         warnings.extend(find_new_demands(before, after));
@@ -222,10 +223,12 @@ impl<'v> TablesDiff<'v> {
         ChangeAdvice { warnings, losses: money.losses, ambiguous, ..ChangeAdvice::default() }
     }
 
-    /// A customer must not learn of costs or other accounts, so it is warned only about where its calls go. Blocks.
+    /// A customer must not learn of costs or other accounts, so it is warned only about its fees, and where its calls
+    /// go. Blocks.
     fn advice_for(&self, handle: &Handle, audience: &Audience) -> ChangeAdvice {
         let Audience::Customer(account) = audience else { return self.advice(handle, None, None) };
-        let mut warnings = Vec::new();
+        let fees = FeeChanges::between(self.before.tables(), self.after, &self.rows, &handle.ledger());
+        let mut warnings = fees.describe_for_customer(account);
         for row in self.rows.rows().filter(|row| row.account() == Some(account)) {
             if let Row::Trunk(trunk) = row
                 && let Some(was) = self.before.trunk(&trunk.name)

@@ -38,7 +38,13 @@ pub(crate) fn check_account(view: &View, account: &api::Account) -> Vec<Finding>
         let finding =
             Notice.finding("customers", format!("account {name} is suspended"), "resume it when that is over");
         findings.push(finding.with_evidence("only emergency calls pass"));
-    } else if account.lasts_hours == Some(0) {
+    } else if let Some(day) = crate::billing::credit_forecast::day_to_warn_of(account) {
+        let what = format!("fees will stop the calls of account {name} on {day}");
+        let finding = Warning.finding("customers", what, "ask for a payment, or raise its `credit_limit`");
+        let fees = account.stopping_fees.as_deref().unwrap_or_default();
+        findings
+            .push(finding.with_evidence(format!("its balance is {}, and {fees} are due on that day", account.balance)));
+    } else if account.lasts_hours == Some(0) && account.spent_today.parse::<f64>().is_ok_and(|spent| spent > 0.0) {
         let what = format!("account {name} is running out of credit");
         let finding = Warning.finding("customers", what, "ask for a payment, or raise its `credit_limit`");
         findings.push(

@@ -43,16 +43,19 @@ pub(crate) async fn open(tables: &Handle) {
     }
 }
 
-/// Sends low-balance alerts while this node leads.
+/// Sends low-balance alerts and fee reminders while this node leads.
 pub(crate) async fn warn(tables: &Handle, control: &Control) {
     let mut ticks = tokio::time::interval(BALANCE_CHECK_INTERVAL);
     let mut warnings = BalanceAlertState::default();
+    let mut fee_reminders = crate::mail::FeeReminders::default();
     loop {
         ticks.tick().await;
-        match is_ours(tables) {
-            true => warnings.send(tables, control).await,
+        if is_ours(tables) {
+            warnings.send(tables, control).await;
+            fee_reminders.send(tables).await;
+        } else {
             // Drop this state, which would be stale by the time the node leads again.
-            false => warnings = BalanceAlertState::default(),
+            warnings = BalanceAlertState::default();
         }
     }
 }
@@ -67,6 +70,8 @@ struct BalanceAlertAccount {
     account: Arc<Account>,
     /// The posted balance, less the tax reserve.
     balance: Money,
+    /// The fees in the balance that are not yet due, and so do not make it low.
+    undue_fees: Money,
     /// The sum of the account's payments.
     paid: Money,
     threshold: Option<Money>,
@@ -120,9 +125,9 @@ impl BalanceAlertState {
         let unbilled = control.unbilled(&names).await.costs;
         self.failed.retain(|_, at| at.elapsed() < BALANCE_ALERT_RETRY_DELAY);
         let mut due = Vec::new();
-        for BalanceAlertAccount { account, balance, paid, threshold, alerted: warning } in watched {
+        for BalanceAlertAccount { account, balance, undue_fees, paid, threshold, alerted: warning } in watched {
             let left = balance - unbilled.get(&account.name).copied().unwrap_or_default();
-            let below = threshold.filter(|threshold| left < *threshold);
+            let below = threshold.filter(|threshold| left + undue_fees < *threshold);
             if below.is_none() {
                 self.published.remove(&account.name);
             }
@@ -212,6 +217,7 @@ fn watched(tables: &Handle) -> Vec<BalanceAlertAccount> {
         threshold.or(alerted).is_some().then(|| BalanceAlertAccount {
             account: Arc::clone(account),
             balance,
+            undue_fees: book.undue_fees(),
             paid,
             threshold,
             alerted,

@@ -18,7 +18,7 @@ use std::sync::Weak;
 /// The most rows of each table.
 const MAX_BUNDLED_ROWS: usize = 2_000;
 /// The tables that decide how a call is handled. A new table is left out until its fields are reviewed.
-const BUNDLED_TABLES: [Kind; 21] = [
+const BUNDLED_TABLES: [Kind; 22] = [
     Kind::Account,
     Kind::Band,
     Kind::Deck,
@@ -29,6 +29,7 @@ const BUNDLED_TABLES: [Kind; 21] = [
     Kind::Menu,
     Kind::Number,
     Kind::Plan,
+    Kind::Product,
     Kind::Profile,
     Kind::Queue,
     Kind::Route,

@@ -44,7 +44,8 @@ enum ParsedImportRows {
 /// # Errors
 /// Returns the file's errors by line, or why the tables reject it. Nothing has changed then.
 pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Result<api::Imported, Problem> {
-    let Import { what, file, sheet, profile, replace, dry_run, expect, since, by, upload, progress } = import;
+    let Import { what, file, sheet, profile, replace, overwrite, dry_run, expect, since, by, upload, progress } =
+        import;
     let view = tables.view();
     let seen = since.map_or(view.revision, |since| since.min(view.revision));
     let deck =
@@ -67,6 +68,7 @@ pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Res
             view: &view,
             progress: &reading,
             replace,
+            overwrite,
             dry_run,
             withheld,
             kept_since,
@@ -206,6 +208,7 @@ struct ImportImpactEstimator<'a> {
     view: &'a View,
     progress: &'a ImportProgress,
     replace: bool,
+    overwrite: bool,
     dry_run: bool,
     /// The columns that some node does not support.
     withheld: VersionGate,
@@ -230,11 +233,13 @@ impl ImportImpactEstimator<'_> {
         let tables = self.view.tables();
         list.check(tables).map_err(|errors| Problem::of_tables(&errors))?;
         list.complete(tables);
-        let summary = list.summary(tables);
         if self.replace && list.rows().next().is_none() {
             let hint = "check the file; to delete all rows, apply tables without them";
             return Err(Problem::new(422, "the file has no rows, so --replace would delete everything").hint(hint));
         }
+        let mut keeper = schema::resource::ChangeKeeper::new(tables, self.overwrite);
+        list.keep_changes(tables, &mut keeper).map_err(|error| Problem::of_tables(&[error]))?;
+        let summary = list.summary(tables);
         let foreseen = self.foresee(&list, &summary)?;
         let count = |rows: usize| rows as u64;
         self.progress.checking(count(summary.rows));
@@ -252,7 +257,7 @@ impl ImportImpactEstimator<'_> {
             columns: columns.into_iter().map(column).collect(),
             samples: list.samples().into_iter().map(sample).collect(),
             notes: [notes, foreseen.notes].concat(),
-            warnings: [warnings, foreseen.warnings].concat(),
+            warnings: [keeper.kept.lines(), warnings, foreseen.warnings].concat(),
             ..foreseen
         };
         // A dry run takes the same steps, so that it finds the same errors and needs the same memory.

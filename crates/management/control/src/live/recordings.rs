@@ -9,7 +9,7 @@ use ::recordings::{Config, ObjectName, Store, StoredObject, Timeline};
 use api::Problem;
 use bytes::Bytes;
 use placement::{Liveness, Member, NodeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -100,6 +100,37 @@ impl Control {
             Box::pin(fetch(Arc::clone(&parts), Arc::clone(&store), nodes, id.to_string(), name)) as _
         });
         Ok(Some(Recording { call, names, timeline, missing, fetch }))
+    }
+
+    /// Stores the mark of a deletion wherever a recording has objects.
+    pub(super) async fn mark_recording(&self, call: String, name: ObjectName) -> Result<(), Problem> {
+        let failure = |what: String| {
+            Problem::new(503, format!("the recording is not deleted everywhere: {what}")).hint("try again")
+        };
+        let store = self.parts.calls.recordings().ok_or_else(|| failure("the node is starting".to_owned()))?;
+        if schema::VersionGate::from(&self.parts.tables.cluster()).has("delete_recordings") {
+            return Err(Problem::new(409, "a node of an older release cannot delete recordings")
+                .hint("upgrade all nodes first"));
+        }
+        let nodes: BTreeSet<NodeId> = self.holders(&call).await?.0.into_values().flatten().collect();
+        let mark = StoredObject { call: call.clone(), name: name.clone(), content: Bytes::new() };
+        store.mark_in_bucket(mark.clone()).await.map_err(|error| failure(format!("bucket: {error}")))?;
+        let question = NodeQuery::StoreRecording { call, name: name.to_string(), content: Bytes::new() };
+        for node in nodes {
+            let Some(member) = self.parts.cluster.replicated().member(node).cloned() else { continue };
+            let is_stored = if node == self.parts.cluster.me() {
+                store.put_here(mark.clone()).await.is_ok()
+            } else {
+                self.peers
+                    .one(&member, &question, |reply| (reply == NodeReply::StoreRecording).then_some(()))
+                    .await
+                    .is_ok()
+            };
+            if !is_stored {
+                return Err(failure(format!("node {} has not stored the deletion", member.name)));
+            }
+        }
+        Ok(())
     }
 
     /// Pauses or resumes a recording on whichever node has the call.

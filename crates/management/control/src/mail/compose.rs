@@ -6,10 +6,12 @@ use api::{NoticeQuery, Principal, Problem, RateNotice, SheetFormat};
 use documents::InvoiceFileFormat;
 use futures_util::future::BoxFuture;
 use ledger::BillingRecord;
+use ledger::credit::{Day, Money};
 use mail_queue::{Content, Message};
 use raft_store::Handle;
 use schema::{Account, Billing};
 use smtp::{Attachment, Email};
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 /// Reads a voicemail as a WAV file.
@@ -96,10 +98,13 @@ async fn rate_notice(tables: &Handle, account: &str, deck: &str, since: &str) ->
     Ok(Email { from_name: None, subject: format!("Rate notice for account {account}"), body, attachments })
 }
 
-pub(super) fn low_balance(account: &Account, balance: &str, below: &str) -> Content {
+pub(super) fn low_balance(account: &Account, balance: &str, below: &str, next_fees: Option<(Day, Money)>) -> Content {
     let (name, currency) = (&account.name, account.currency);
     let mut body =
         format!("The balance of your account {name} has fallen below {below} {currency}, to {balance} {currency}.\n");
+    if let Some((day, fees)) = next_fees.filter(|(_, fees)| *fees > Money::ZERO) {
+        let _ = writeln!(body, "Fees of {} {currency} will be due on {day}.", ledger::shown(fees, Some(currency)));
+    }
     if account.billing == Billing::Prepaid || account.credit_limit.is_some() {
         body += "\nPlease make a payment, so that your calls are not interrupted.\n";
     }

@@ -2,8 +2,8 @@
 
 use crate::logins::AuditedLoginEditor;
 use crate::{ControlPlane, Recording};
-use ::recordings::GapReason;
-use api::{Principal, Problem};
+use ::recordings::{GapReason, ObjectName};
+use api::{Principal, Problem, Scope};
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
@@ -40,6 +40,37 @@ pub async fn find(plane: &dyn ControlPlane, view: &View, by: &Principal, call: &
         Problem::new(404, format!("there is no recording of call `{call}`"))
             .hint("only answered calls with `record = true` are recorded, and kept for [recording] keep_days")
     })
+}
+
+/// Deletes the recording of an ended call. A customer deletes only its own access while another account may still
+/// listen. The caller checks the scope [`Scope::Recordings`].
+///
+/// # Errors
+/// As [`find`]; 403 without the right, and 409 during the call.
+pub async fn delete(
+    plane: &dyn ControlPlane,
+    view: &View,
+    (by, auditor): (&Principal, AuditedLoginEditor),
+    call: &str,
+) -> Result<(), Problem> {
+    crate::permissions::visibility::require_recording_deletion(view, by)?;
+    if by.account.is_none() {
+        by.require(Scope::Tables)?;
+    }
+    let recording = find(plane, view, by, call).await?;
+    // A node that is down has lost its calls to another, so an error does not mean that the call is live.
+    let state = plane.call(api::CallQuery { id: recording.call.clone(), messages: false }).await;
+    if state.is_ok_and(|found| found.is_some_and(|call| !["clearing", "ended", "moved"].contains(&&*call.state))) {
+        return Err(Problem::new(409, format!("call `{call}` has not ended")).hint("pause its recording, or wait"));
+    }
+    let mark = match &by.account {
+        Some(own) if recording.timeline.accounts.iter().any(|other| other != own) => ObjectName::DeletedBy(own.clone()),
+        Some(_) | None => ObjectName::Deleted,
+    };
+    let result = plane.mark_recording_deleted(recording.call, mark).await;
+    let verb = if result.is_ok() { "Deleted" } else { "Tried to delete" };
+    audit(auditor, format!("{verb} the recording of call {call}")).await;
+    result
 }
 
 /// Pauses or resumes the recording of a live call. The caller checks the scope, and that the call is visible.

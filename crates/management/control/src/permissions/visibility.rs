@@ -23,6 +23,11 @@ pub(crate) fn require_recordings(view: &View, principal: &Principal) -> Result<(
     require_that(view, principal, |rights| rights.recordings != Some(false))
 }
 
+/// Checks that a customer may delete its recordings.
+pub(crate) fn require_recording_deletion(view: &View, principal: &Principal) -> Result<(), Problem> {
+    require_that(view, principal, |rights| rights.delete_recordings)
+}
+
 fn require_that(view: &View, principal: &Principal, allows: impl Fn(SelfService) -> bool) -> Result<(), Problem> {
     let grants = |name: &str| view.account(name).is_some_and(|account| allows(account.rights()));
     match principal.account.as_deref().is_none_or(grants) {

@@ -90,6 +90,7 @@ struct ImportParameters {
     profile: ImportOptions,
     sheet: Option<String>,
     replace: bool,
+    overwrite: bool,
     dry_run: bool,
     expect: Option<u64>,
     since: Option<u64>,
@@ -125,7 +126,7 @@ async fn rates(state: State<AppState>, request: Request) -> ImportReply {
 
 async fn numbers(state: State<AppState>, request: Request) -> ImportReply {
     let (profile, mut asked): (_, OfNumbers) = with_profile(&request, ImportOptions::COLUMN_OPTIONS)?;
-    let how = asked.how(profile);
+    let how = ImportParameters { overwrite: asked.overwrite, ..asked.how(profile) };
     // Allow a space after the colon.
     let to = asked.to.map(|to| to.split_whitespace().collect::<String>());
     let (to, country) = (given("to", to)?, given("country", asked.country)?);
@@ -161,7 +162,7 @@ async fn zones(state: State<AppState>, request: Request) -> ImportReply {
 
 async fn users(state: State<AppState>, request: Request) -> ImportReply {
     let (profile, mut asked): (_, OfUsers) = with_profile(&request, ImportOptions::COLUMN_OPTIONS)?;
-    let how = asked.how(profile);
+    let how = ImportParameters { overwrite: asked.overwrite, ..asked.how(profile) };
     let country = given("country", asked.country)?;
     let options = UserImportOptions { replace: how.replace, account: asked.account.map(Into::into), country };
     let permits = RiskyEditOptIns { moves: asked.moves, foreign: asked.allow_foreign, ..RiskyEditOptIns::default() };
@@ -170,7 +171,7 @@ async fn users(state: State<AppState>, request: Request) -> ImportReply {
 
 async fn table(state: State<AppState>, kind: schema::Kind, request: Request) -> ImportReply {
     let (profile, mut asked): (_, OfTable) = with_profile(&request, TableRows::OPTIONS)?;
-    let how = asked.how(profile);
+    let how = ImportParameters { overwrite: asked.overwrite, ..asked.how(profile) };
     if how.replace {
         let problem = Problem::parameter("replace", format!("an import does not delete {}", kind.plural()));
         return Err(problem.hint("remove it; `tandem rollback` takes an import back"));
@@ -203,6 +204,7 @@ async fn restore(
         profile: ImportOptions::default(),
         sheet: None,
         replace: true,
+        overwrite: true,
         dry_run,
         expect,
         since: None,
@@ -250,13 +252,14 @@ async fn import(
     let (mut parts, body) = request.into_parts();
     let principal = Principal::from_request_parts(&mut parts, &()).await?;
     let body = sent_as(Request::from_parts(parts, body), kind)?;
-    let ImportParameters { profile, sheet, replace, dry_run, expect, since, file, who, comment, id } = how;
+    let ImportParameters { profile, sheet, replace, overwrite, dry_run, expect, since, file, who, comment, id } = how;
     let file = file.unwrap_or_else(|| "the body".to_owned());
     let by = principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
     let running = state.imports.begin(&id.unwrap_or_default(), &what, &file, &by)?;
     let progress = running.progress();
     let (upload, pump) = upload(body, MAX_IMPORT_BYTES, progress.clone());
-    let import = Import { what, file, sheet, profile, replace, dry_run, expect, since, by, upload, progress };
+    let import =
+        Import { what, file, sheet, profile, replace, overwrite, dry_run, expect, since, by, upload, progress };
     // Run both concurrently: the import reads what the pump delivers, and an invalid file is still read to its end.
     let (moved, imported) = tokio::join!(pump.run(), state.control.import(import));
     let result = moved.and(imported);

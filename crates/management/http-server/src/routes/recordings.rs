@@ -26,6 +26,14 @@ pub(super) fn routes() -> Vec<Route> {
         .scope(Scope::Calls)
         .for_accounts()
         .body::<RecordingChange>();
+    let delete = Route::new(
+        Method::DELETE,
+        RECORDING_PATH,
+        "Deletes the recording of an ended call. Staff also need the scope `tables`",
+        delete,
+    )
+    .scope(Scope::Recordings)
+    .for_accounts();
     vec![
         Route::new(Method::GET, RECORDING_PATH, "The length and the gaps of a call's recording", describe)
             .scope(Scope::Recordings)
@@ -33,6 +41,7 @@ pub(super) fn routes() -> Vec<Route> {
             .response::<Recording>(),
         Route { statuses: vec![StatusCode::OK, StatusCode::PARTIAL_CONTENT], ..audio },
         Route { statuses: vec![StatusCode::NO_CONTENT], ..change },
+        Route { statuses: vec![StatusCode::NO_CONTENT], ..delete },
     ]
 }
 
@@ -66,4 +75,14 @@ async fn change(
         visibility::call(&*state.control, &state.tables.view(), &principal, &id, false).await?;
     }
     recordings::pause(&*state.control, (&principal, auditor), &id, change.paused).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+async fn delete(
+    State(state): State<AppState>,
+    principal: Principal,
+    auditor: AuditedLoginEditor,
+    Path(id): Path<String>,
+) -> Result<StatusCode, Problem> {
+    recordings::delete(&*state.control, &state.tables.view(), (&principal, auditor), &id).await?;
+    Ok(StatusCode::NO_CONTENT)
 }

@@ -131,6 +131,9 @@ struct ApplyOptions {
     /// In the tables that the files contain, delete the rows that are not listed.
     #[serde(default)]
     prune: bool,
+    /// Also replace what customers and operators have changed since the files were last applied.
+    #[serde(default)]
+    overwrite: bool,
     /// Fail unless the tables are at this revision.
     expect: Option<u64>,
     /// The digest of the tables when the files were exported, or several separated by commas. Fails if the files would
@@ -162,7 +165,7 @@ async fn apply(
     let bytes = files.iter().map(|file| file.text.len()).sum::<usize>();
     let is_large = bytes >= LARGE_DOCUMENT_BYTES;
     let _place = if is_large && early.is_none() { Some(place()?) } else { early };
-    let ApplyOptions { dry_run, prune, expect, since, simulate } = how;
+    let ApplyOptions { dry_run, prune, overwrite, expect, since, simulate } = how;
     let view = state.tables.view();
     let tables = state.tables.clone();
     let read = move || {
@@ -177,7 +180,8 @@ async fn apply(
         if !misfits.is_empty() {
             return Err(Problem::of_tables(&misfits));
         }
-        let document = Document::parse(&files).map_err(|errors| Problem::of_tables(&errors))?;
+        let mut document = Document::parse(&files).map_err(|errors| Problem::of_tables(&errors))?;
+        document.overwrites = overwrite;
         drop(files);
         // Earlier changes may have reached this node while a large document was being parsed.
         let view = if is_large { tables.view() } else { view };

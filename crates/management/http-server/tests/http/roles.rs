@@ -10,13 +10,13 @@ const TABLES: &str = r#"
 [[account]]
 name = "acme"
 api_rate = 100000
-self_service = { phones = 9, call_flows = true, api_keys = true, colleagues = true }
+self_service = { phones = 9, call_flows = true, api_keys = true, colleagues = true, delete_recordings = true }
 currency = "EUR"
 plan = "carrier-plan"
 [[account]]
 name = "rival"
 api_rate = 100000
-self_service = { phones = 9, call_flows = true, api_keys = true, colleagues = true }
+self_service = { phones = 9, call_flows = true, api_keys = true, colleagues = true, delete_recordings = true }
 currency = "EUR"
 [[account]]
 name = "carrier"

@@ -9,7 +9,7 @@ const COMMAND_GROUPS: [(&str, &str); 8] = [
     ("Get started", "demo init join node doctor prometheus"),
     ("Configuration", "apply export import history rollback schedule profiles"),
     ("Calls and trunks", "top calls route trunks registrations cdr report"),
-    ("Customers and numbers", "accounts numbers ports"),
+    ("Customers and numbers", "products accounts numbers ports"),
     ("Billing", "decks invoices mail rerate reconcile"),
     ("Security", "logins tokens fraud bans rejections"),
     ("Cluster and data", "cluster nodes actors backup restore sinks deliveries"),

@@ -18,6 +18,7 @@ use ledger::credit::Reservation;
 use parking_lot::{Mutex, MutexGuard};
 use primitives::clock::{Instant, Now};
 use routing::View;
+use routing::view::PoolKind;
 use schema::Name;
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
@@ -67,6 +68,8 @@ pub struct CallSlot {
     is_replicated: AtomicBool,
     /// Whether the call has ever held an account's channel. If not, no turn needs the lock to look for a spare one.
     has_pool: AtomicBool,
+    /// The call has been above the paid channels of an account.
+    has_burst: AtomicBool,
     turn: Mutex<CallTurnState>,
     shared: Mutex<SharedCallState>,
     /// The key of the initial INVITE.
@@ -406,8 +409,9 @@ impl CallSlot {
         let mut shared = self.shared.lock();
         if !shared.is_forgotten {
             shared.channels.push(Arc::clone(trunk));
-            if routing::view::pool_of(trunk).is_some() {
+            if let Some((kind, _)) = PoolKind::parse(trunk) {
                 self.has_pool.store(true, Ordering::Relaxed);
+                self.has_burst.fetch_or(kind == PoolKind::Burst, Ordering::Relaxed);
             }
         }
         !shared.is_forgotten
@@ -423,6 +427,16 @@ impl CallSlot {
     /// How many channels of a trunk the call holds.
     pub(crate) fn holds(&self, trunk: &str) -> usize {
         self.shared.lock().channels.iter().filter(|held| ***held == *trunk).count()
+    }
+
+    /// The accounts for which the call bursts; `None` if it never has.
+    pub(crate) fn list_bursting_accounts(&self) -> Option<Vec<Name>> {
+        if !self.has_burst.load(Ordering::Relaxed) {
+            return None;
+        }
+        let shared = self.shared.lock();
+        let pools = shared.channels.iter().filter_map(|name| PoolKind::parse(name));
+        Some(pools.filter(|(kind, _)| *kind == PoolKind::Burst).map(|(_, account)| account.into()).collect())
     }
 
     /// Removes and returns the first channel that `is_spare` selects, given its name and the names before it.

@@ -29,6 +29,7 @@ use ::ownership::{Lease, Permission};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use ractor::{ActorRef, ActorStatus};
+use routing::view::PoolKind;
 use sip::{Flow, Message, MessageBuilder, OutgoingMessageSummary};
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -267,6 +268,9 @@ impl CallTurn<'_> {
     }
 
     fn input(&mut self, now: Now, input: Input) {
+        if let Some(accounts) = self.slot.list_bursting_accounts() {
+            self.call.set_bursting_accounts(accounts);
+        }
         if self.slot.stage() == CallStage::New {
             self.slot.set_stage(CallStage::Live);
         }
@@ -484,17 +488,21 @@ impl CallTurn<'_> {
         }
     }
 
-    /// Takes the call's next effect. Account channels are released together with a leg's, and before a rejection and
+    /// Takes the call's next effect. The pools' channels are released together with a leg's, and before a rejection and
     /// after the last effect, because a refused leg has no channel to release.
     fn next_effect(&mut self) -> Option<Effect> {
         let effect = self.call.poll_effect();
         if let Some(Effect::ReleaseIngress { from }) = &effect {
             // The callee's account keeps its channel until the BYE or CANCEL has been sent.
-            self.here.effects.release_pools(self.slot, self.call, |account| {
-                from.counted_account().is_some_and(|own| **own == *account)
+            self.here.effects.release_pools(self.slot, self.call, |kind, subject| match kind {
+                PoolKind::Line => **from.name() == *subject,
+                PoolKind::Inbound | PoolKind::Number => false,
+                PoolKind::Account | PoolKind::Paid | PoolKind::Burst | PoolKind::Outbound => {
+                    from.counted_account().is_some_and(|own| **own == *subject)
+                }
             });
         } else if effect.as_ref().is_none_or(|it| matches!(it, Effect::ReleaseEgress { .. }) || it.rejects_invite()) {
-            self.here.effects.release_pools(self.slot, self.call, |_| true);
+            self.here.effects.release_pools(self.slot, self.call, |_, _| true);
         }
         // By now the CDR row of a late answer has been charged.
         let is_due = matches!(effect, None | Some(Effect::AcquireEgress { .. }));

@@ -12,7 +12,7 @@ use ::trunk::quota::{
 };
 use placement::shard_of;
 use primitives::clock::Instant;
-use routing::view::pool_of;
+use routing::view::PoolKind;
 use rustc_hash::FxHashMap;
 use schema::{Trunk, WithoutLeader};
 use std::sync::Arc;
@@ -287,8 +287,8 @@ impl Trunks {
     ) -> ChannelAcquisition {
         let gate = match self.current(trunk) {
             Some(gate) => gate,
-            // An account whose limits were removed blocks no calls.
-            None if pool_of(&trunk.name).is_some() => self.gate(trunk),
+            // A pool that was removed blocks no calls.
+            None if PoolKind::parse(&trunk.name).is_some() => self.gate(trunk),
             None => return ChannelAcquisition::Refused(ChannelRefusal::Gone),
         };
         let lease = if Limits::of(trunk).is_none() { LeaseState::Held } else { self.cluster.lease_for_quota(now) };
@@ -470,10 +470,10 @@ impl TrunkRuntime {
         }
     }
 
-    /// Gives a waiter its channel, unless the trunk was removed meanwhile. An account whose limit was removed blocks no
+    /// Gives a waiter its channel, unless the trunk was removed meanwhile. A pool that was removed blocks no
     /// calls.
     fn grant(&self, trunks: &Trunks, waiter: BoxedChannelWaiter) {
-        let is_there = pool_of(&self.name).is_some() || trunks.tables.load().limited(&self.name).is_some();
+        let is_there = PoolKind::parse(&self.name).is_some() || trunks.tables.load().limited(&self.name).is_some();
         if !is_there {
             waiter.refused(&self.name, ChannelRefusal::Gone);
             trunks.release(&self.name);

@@ -122,7 +122,8 @@ impl TrunkSupervisorState {
             }
             stays
         });
-        for trunk in view.trunks().chain(view.pools()) {
+        self.trunks.add_gates(view.trunks_and_pools().map(|trunk| &**trunk));
+        for trunk in view.trunks_and_pools() {
             match self.running.get_mut(&trunk.name) {
                 Some((known, _)) if Arc::ptr_eq(known, trunk) => {}
                 Some((known, actor)) => {

@@ -377,6 +377,21 @@ impl CallAttempt {
             && self.plan.plan.is_some()
             && [CDR_REASON_NO_CREDIT, CDR_REASON_BALANCE_UNKNOWN, CDR_REASON_NO_MEDIA_PORT].contains(&reason)
     }
+
+    /// Whether a channel was `refused` because the called customer is full. Its caller gets 486, because a carrier would
+    /// try our other sites after a 503. A wholesale partner expects the 503.
+    pub(crate) fn is_customer_full(&self, env: &NodeContextWithTime<'_>, refused: ChannelRefusal) -> bool {
+        let is_to_carrier = self.plan.plan.is_some();
+        let is_account_full = refused == ChannelRefusal::AccountLimit;
+        let called_account = if is_to_carrier && is_account_full {
+            self.plan.forwarded_by.as_ref().and_then(|did| did.account.as_ref())
+        } else if !is_to_carrier && (is_account_full || refused == ChannelRefusal::Channels) {
+            self.plan.target.as_origin().account()
+        } else {
+            None
+        };
+        called_account.and_then(|name| env.view.account(name)).is_some_and(|account| !account.is_carrier())
+    }
 }
 
 /// The failure and the CDR reason for a refused channel request.
@@ -386,7 +401,9 @@ pub(crate) const fn failure_of(refused: ChannelRefusal) -> (AttemptFailure, &'st
             (AttemptFailure::Capacity, AttemptFailure::Capacity.reject().reason)
         }
         ChannelRefusal::NoLeader => (AttemptFailure::Capacity, "the trunk's limits cannot be asked"),
-        ChannelRefusal::AccountLimit => (AttemptFailure::Capacity, "account limit reached"),
+        ChannelRefusal::AccountLimit | ChannelRefusal::AccountRate => {
+            (AttemptFailure::Capacity, "account limit reached")
+        }
         ChannelRefusal::Credit => (AttemptFailure::Response { code: 402, q850: Some(21) }, CDR_REASON_NO_CREDIT),
         ChannelRefusal::NoBooks => (AttemptFailure::Capacity, CDR_REASON_BALANCE_UNKNOWN),
         ChannelRefusal::NotRegistered => (AttemptFailure::Absent, AttemptFailure::Absent.reject().reason),

@@ -1,5 +1,6 @@
 //! Resources that a call holds and must release on every code path: channels, ports and its open CDR.
 
+use crate::core::pools::HeldPools;
 use crate::effect::{Effect, RelayPortRequests};
 use crate::input::{ChannelRefusal, NextHop};
 use routing::{AttemptTarget, BillTo};
@@ -72,7 +73,8 @@ pub(crate) struct HeldResources {
     /// The trunk or SIP user whose ingress channel is held or, while `is_admitting`, requested.
     ingress: Option<AttemptTarget>,
     is_admitting: bool,
-    payers: Vec<LegPayers>,
+    payers: Box<[LegPayers]>,
+    pub(crate) pools: HeldPools,
     acquired: SmallVec<[(u32, AttemptTarget); 1]>,
     anchored: bool,
     /// The pending egress channel requests: attempt number, target, and whether the result is no longer wanted.
@@ -92,17 +94,24 @@ impl HeldResources {
     /// Records the result of the ingress channel request.
     pub(crate) fn admitted(&mut self, granted: bool) {
         self.is_admitting = false;
-        self.ingress.take_if(|_| !granted);
+        if !granted {
+            self.ingress = None;
+            self.pools.remove_caller();
+        }
     }
 
     /// Records the request for an egress channel. `bill_to` is absent for a leg that the caller has dialled.
     pub(crate) fn await_egress(&mut self, attempt: u32, target: AttemptTarget, bill_to: Option<Arc<BillTo>>) {
         self.acquiring.push((attempt, target, false));
-        self.payers.extend(bill_to.map(|bill_to| LegPayers { attempt, bill_to, is_answered: false }));
+        if let Some(bill_to) = bill_to {
+            let earlier = std::mem::take(&mut self.payers).into_iter();
+            self.payers = earlier.chain([LegPayers { attempt, bill_to, is_answered: false }]).collect();
+        }
     }
 
-    /// Keeps the payers of an answered attempt until the call ends.
+    /// Keeps the payers and pools of an answered attempt until the call ends.
     pub(crate) fn answered(&mut self, attempt: u32) {
+        self.pools.keep_answered(attempt);
         let Some(leg) = self.payers.iter_mut().find(|leg| leg.attempt == attempt) else { return };
         leg.is_answered = true;
         let new = leg.bill_to.clone();
@@ -111,10 +120,13 @@ impl HeldResources {
         self.prune_payers(|leg| leg.is_answered && !is_covered(&leg.bill_to));
     }
 
-    /// Forgets the payers of the attempts that have ended, except those that `keep` selects.
+    /// Forgets the pools and payers of the attempts that have ended, except the payers that `keep` selects.
     fn prune_payers(&mut self, keep: impl Fn(&LegPayers) -> bool) {
         let live = self.acquired.iter().map(|held| held.0).chain(self.acquiring.iter().map(|pending| pending.0));
-        self.payers.retain(|leg| keep(leg) || live.clone().any(|attempt| attempt == leg.attempt));
+        let mut payers = std::mem::take(&mut self.payers).into_vec();
+        payers.retain(|leg| keep(leg) || live.clone().any(|attempt| attempt == leg.attempt));
+        self.payers = payers.into();
+        self.pools.retain_attempts(|holder| live.clone().any(|attempt| attempt == holder));
     }
 
     /// The payers of the forwarded and transferred legs.
@@ -193,6 +205,7 @@ impl HeldResources {
 
     /// Releases the ingress channel when the caller leaves a call that continues.
     pub(crate) fn leave(&mut self, out: &mut VecDeque<Effect>) {
+        self.pools.remove_caller();
         if let Some(from) = self.ingress.take_if(|_| !self.is_admitting) {
             out.push_back(Effect::ReleaseIngress { from });
         }
@@ -200,6 +213,7 @@ impl HeldResources {
 
     /// Releases the ingress channel ahead of all queued effects.
     pub(crate) fn release_ingress_first(&mut self, out: &mut VecDeque<Effect>) {
+        self.pools.remove_caller();
         if let Some(from) = self.ingress.take_if(|_| !self.is_admitting) {
             out.push_front(Effect::ReleaseIngress { from });
         }
@@ -210,7 +224,8 @@ impl HeldResources {
         for (_, target) in self.acquired.drain(..) {
             out.push_back(Effect::ReleaseEgress { target });
         }
-        self.payers.clear();
+        self.payers = Box::default();
+        self.pools = HeldPools::default();
         self.leave(out);
     }
 
@@ -247,7 +262,7 @@ impl HeldResources {
         anchored: bool,
     ) -> Self {
         let (ingress, acquired) = (admitted.map(AttemptTarget::Trunk), acquired.collect());
-        let mut resources = Self { ingress, acquired, payers, anchored, ..Self::default() };
+        let mut resources = Self { ingress, acquired, payers: payers.into(), anchored, ..Self::default() };
         resources.prune_payers(|leg| leg.is_answered);
         resources
     }

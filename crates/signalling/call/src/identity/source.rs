@@ -74,10 +74,13 @@ impl TrunkOrUser {
     /// The trunk or SIP user against which the party's channels are counted. `None` for a SIP user that has no channel
     /// limit of its own and shares none with its account, and for the origin of a test call.
     pub(crate) fn place(&self, view: &View) -> Option<AttemptTarget> {
-        let shares = |user: &User| user.account.as_ref().is_some_and(|account| view.pool(account).is_some());
+        let has_pool = |user: &User| {
+            user.account.as_ref().is_some_and(|account| view.pool(account).is_some())
+                || view.find_pool(routing::view::PoolKind::Line, &user.name).is_some()
+        };
         match self {
             Self::Trunk(trunk) => trunk.tested().is_none().then(|| AttemptTarget::Trunk(trunk.clone())),
-            Self::User(user) => (user.channels > 0 || shares(user)).then(|| AttemptTarget::User(user.clone())),
+            Self::User(user) => (user.channels > 0 || has_pool(user)).then(|| AttemptTarget::User(user.clone())),
         }
     }
 

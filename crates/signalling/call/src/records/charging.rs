@@ -15,7 +15,7 @@ use primitives::clock::{Instant, Wall};
 use proto::AttemptStage;
 use rating::{Charge, ChargeRole, LegRating};
 use routing::{BillTo, CallRatingInputs};
-use schema::{DestinationName, MAX_FORWARD_CHAIN};
+use schema::{DestinationName, MAX_FORWARD_CHAIN, Name};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -150,6 +150,7 @@ impl CdrCalleeFields {
         self.answered = Some(env.now.wall);
         self.answered_mono = Some(env.now.mono);
         self.deal = self.deal_of(core, env, attempt);
+        self.add_burst_charges(core, env, attempt);
         match replaced {
             Some(old) => self.continue_charges(core, env, old),
             None => self.begin_to_pay(core, env),
@@ -163,11 +164,31 @@ impl CdrCalleeFields {
         }
     }
 
+    /// Charges the accounts of this leg for which the call is above their paid channels.
+    fn add_burst_charges(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: &CallAttempt) {
+        if attempt.flags.is_emergency {
+            return;
+        }
+        let originator = attempt.payer().or(core.caller.as_deref()).and_then(|caller| caller.source.origin().account());
+        let is_in_leg = |account: &Name| {
+            let mut forwarders = attempt.plan.bill_to.iter().flat_map(|bill_to| bill_to.requesters());
+            [originator, attempt.plan.target.counted_account()].contains(&Some(account))
+                || forwarders.any(|forwarder| forwarder == account)
+        };
+        for account in core.resources.pools.take_uncharged_bursts(is_in_leg) {
+            let Some(charge) = env.view.account(&account).and_then(|row| Charge::of_burst(row)) else { continue };
+            let deal = Arc::make_mut(self.deal.get_or_insert_default());
+            deal.other_charges = deal.other_charges.iter().cloned().chain([charge]).collect();
+        }
+    }
+
     /// Adds the charges of the `old` leg, except its carrier's. Their accounts are still in the same call, so both legs
     /// together cost them what one would have.
     fn continue_charges(&mut self, core: &CommonState, env: &NodeContextWithTime<'_>, old: &Self) {
         let billed_ms = millis(old.duration(env.now.mono).unwrap_or_default());
-        let others = old.deal.iter().flat_map(|deal| &deal.other_charges).cloned();
+        let is_emergency = core.caller.as_ref().is_some_and(|caller| caller.is_emergency_transfer(self.attempt));
+        let others = old.deal.iter().flat_map(|deal| &deal.other_charges);
+        let others = others.filter(|charge| !(is_emergency && charge.role == ChargeRole::Burst)).cloned();
         // An outside party that leaves a bridge has not passed the call on.
         let is_over = *self.trunk == *schema::Trunk::BRIDGE_NAME
             && old.destination.direction() != crate::record::CallDirection::Inbound;
@@ -275,7 +296,7 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 
 /// Whether two legs' charges are for the same call of one account, which either leg may list as caller or forwarder.
 fn is_same(old: &Charge, new: &Charge) -> bool {
-    let is_outbound = !old.role.is_inbound() && !new.role.is_inbound();
+    let is_outbound = old.role.pays_outbound() && new.role.pays_outbound();
     (is_outbound || old.role == new.role) && old.account == new.account && old.number == new.number
 }
 

@@ -8,7 +8,7 @@ use crate::effect::AttemptFlags;
 use crate::note::TraceNote;
 use crate::records::incoming;
 use crate::setup::emergency;
-use routing::Attempt;
+use routing::{Attempt, MissedCallReason};
 use sip::Message;
 use trunk::AttemptFailure;
 
@@ -114,7 +114,6 @@ impl CommonState {
         }
         let repeats = attempt.reroutes(failure) || self.is_vendor_refusal(env, attempt, failure);
         let Some(route) = &mut self.setup.route else { return false };
-        let why = failure.missed(attempt.rang);
         if attempt.call_id.is_empty() {
             route.unused_choice.clone_from(&attempt.route_choice);
         }
@@ -122,9 +121,17 @@ impl CommonState {
         route.made = route.made.saturating_sub((attempt.plan.max_attempts.is_some() && attempt.hops.is_empty()).into());
         // A DID may specify a destination for this kind of failure. Otherwise the next attempt calls the same number
         // through another carrier.
-        let follows = |next: &Attempt| env.view.stands_in(dialled, &attempt.plan, next, why).unwrap_or(repeats);
-        let next = route.attempts.iter().position(follows);
-        if let Some(at) = next {
+        let find_next = |why: Option<MissedCallReason>| {
+            let follows = |next: &Attempt| env.view.stands_in(dialled, &attempt.plan, next, why).unwrap_or(repeats);
+            Some((route.attempts.iter().position(follows)?, why))
+        };
+        let mut next = find_next(failure.missed(attempt.rang));
+        if failure == AttemptFailure::CustomerFull {
+            // A DID without `on_busy` overflows to its destination for failures.
+            let overflow = find_next(Some(MissedCallReason::Unreachable));
+            next = next.into_iter().chain(overflow).min_by_key(|(at, _)| *at);
+        }
+        if let Some((at, why)) = next {
             let fallback = &route.attempts[at];
             let is_same_group = attempt.plan.member.iter().zip(&fallback.member).any(|(a, b)| a.group == b.group);
             if !is_same_group && env.view.stands_in(dialled, &attempt.plan, fallback, why).is_some() {

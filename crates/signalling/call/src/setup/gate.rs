@@ -7,10 +7,12 @@ use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
+use crate::core::pools;
 use crate::effect::{CreditReservations, Effect};
 use crate::identity::numbers;
 use crate::identity::source::TrunkOrUser;
 use crate::records::credit_control;
+use routing::view::PoolKind;
 use routing::{CallOrigin, CallerId, ExternalCallHints, PlannedAttempts, Query, Refusal};
 use schema::country::is_american_alone;
 use sip::param::Params;
@@ -32,9 +34,25 @@ impl CommonState {
         let payers = others.chain(own.filter(|_| flags.is_emergency || flags.is_callback)).cloned().collect();
         let is_free = self.caller.as_ref().is_some_and(|caller| caller.is_emergency_transfer(attempt));
         let wants = if is_free { CreditReservations::new() } else { credit_control::wanted(self, env, payer, plan) };
+        if let Some(caller) = payer.or(self.caller.as_deref()) {
+            for pool in env.view.list_leg_pools(plan, caller.source.origin().account(), &caller.called) {
+                self.resources.pools.add(attempt, pool);
+            }
+        }
+        if payer.is_none() && (flags.is_emergency || flags.is_callback) {
+            self.note_callers_line(env);
+        }
         let seed = self.rng.next();
         self.resources.await_egress(attempt, plan.target.clone(), bill_to);
         self.out.push_back(Effect::AcquireEgress { attempt, target: plan.target.clone(), seed, flags, payers, wants });
+    }
+
+    /// Records that the call needs a channel of the SIP user that places it, if that has a cluster-wide limit.
+    pub(crate) fn note_callers_line(&mut self, env: &NodeContextWithTime<'_>) {
+        let Some(TrunkOrUser::User(user)) = self.caller.as_ref().map(|caller| &caller.source) else { return };
+        if let Some(pool) = env.view.find_pool(PoolKind::Line, &user.name) {
+            self.resources.pools.add(pools::CALLER, pool.name.clone());
+        }
     }
 
     /// The numbers of the call's original caller.

@@ -58,6 +58,7 @@ impl AdmittingState {
         let Some(place) = caller.and_then(|caller| caller.source.place(env.view)) else {
             return state.inquire(core, env);
         };
+        core.note_callers_line(env);
         core.resources.admit(&mut core.out, place);
         State::Admitting(state)
     }

@@ -170,6 +170,7 @@ pub(crate) fn of(core: &CommonState, state: &State, moving: Option<&TakeoverProg
             dropped_codecs: u16::from_le_bytes(core.media.legs.each_ref().map(|leg| leg.dropped_codecs)).into(),
             attempt_payers,
             leg_payers: core.resources.payers().iter().map(StoredLegPayers::of).collect(),
+            pools: core.resources.pools.to_stored(),
             attempt_members,
             forwarding_users,
             missed: core.setup.route.as_ref().and_then(|route| Some(diversion_reason(route.missed?).to_owned())),

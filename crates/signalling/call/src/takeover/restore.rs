@@ -8,6 +8,7 @@ use crate::core::caller::Caller;
 use crate::core::leg::{Leg, LegPair};
 use crate::core::pairing::{codecs_between, has_webrtc_video};
 use crate::core::pending::{TransferReinvite, Transferor};
+use crate::core::pools::HeldPools;
 use crate::core::resources::HeldResources;
 use crate::core::trunk_rules::TrunkRuleState;
 use crate::effect::{MediaSide, SIDES};
@@ -70,6 +71,7 @@ pub(crate) fn restore(
     let targets = targets.iter().map(|(attempt, target)| (*attempt, restore_target(target, env)));
     let payers = snapshot.extension.leg_payers.iter().filter_map(StoredLegPayers::restore).collect();
     core.resources = HeldResources::restored(admitted, targets, payers, anchored);
+    core.resources.pools = HeldPools::from_stored(snapshot.extension.pools.take());
     let mut undone = InterruptedOperations { invites: snapshot.invites, ..InterruptedOperations::default() };
     let state = match snapshot.progress {
         PhaseSnapshot::Setup(mut setup) => {

@@ -23,6 +23,7 @@ mod emergency;
 mod encryption;
 mod essential;
 mod failover;
+mod fallbacks;
 mod flows;
 mod forks;
 mod forwarding_headers;

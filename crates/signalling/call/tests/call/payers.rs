@@ -398,7 +398,7 @@ fn every_forwarder_needs_a_channel_and_keeps_it_through_takeovers() {
         let mut world = round_trip("");
         world.node.policy.full = vec![full];
         let world = call(world, "3125550101");
-        assert_eq!((&world.agents[0].seen.finals[..], counted(&world)), (&[503][..], vec![]), "{full}");
+        assert_eq!((&world.agents[0].seen.finals[..], counted(&world)), (&[486][..], vec![]), "{full}");
         assert_eq!(world.node.rows.last().map(|row| &*row.reason), Some("account limit reached"));
     }
     let mut world = round_trip("");

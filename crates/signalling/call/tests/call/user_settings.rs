@@ -54,7 +54,8 @@ fn each_reason_has_its_destination_by_extension_name_or_did() {
             (AgentScript::refuses(486), "phone phone"),
             (rings(), "phone egress"),
             (AgentScript::unresponsive(), "phone second"),
-            (AgentScript::refuses(403), "phone"),
+            (AgentScript::refuses(403), "phone second"),
+            (AgentScript::refuses(433), "phone"),
         ] {
             let mut world = office([keys, did], phone);
             world.call(dialled);

@@ -197,9 +197,10 @@ fn attended_transfer_in_either_call_closes_the_open_mailbox() {
 }
 
 #[test]
-fn mailbox_takes_a_channel_of_its_account() {
+fn mailbox_takes_no_channel_so_that_a_full_account_can_use_it() {
     let world = dial(TO_MAILBOX, AgentScript::default(), DID);
-    assert!(world.node.calls.iter().flat_map(call::Call::accounts).any(|it| &**it == "acme"));
+    assert!(world.agents[0].is_talking(), "{}", world.trace());
+    assert!(world.node.calls.iter().flat_map(call::Call::accounts).all(|it| &**it != "acme"));
 }
 
 #[test]

@@ -118,6 +118,22 @@ pub(crate) fn stands_in(
     by_did.or_else(|| users.find_map(|user| decide(view, [failed, next], why, |search| search.through_user(user))))
 }
 
+/// The DIDs that lead from `dialled` to an attempt by their `to`, and not by a fallback.
+pub(crate) fn list_answering_dids(view: &View, dialled: &str, attempt: &Attempt) -> Vec<E164> {
+    let Some(forwarder) = &attempt.forwarded_by else { return Vec::new() };
+    let dialled = E164::dialled(dialled);
+    let first = dialled.and_then(|number| view.number(number)).unwrap_or(forwarder);
+    let mut search = ForwardingPathSearch::new(view, attempt);
+    search.through_number(first, first.reached_as(dialled));
+    let mut dids = Vec::new();
+    for (fork, branch) in search.found.first().into_iter().flatten() {
+        if let (ForwardingDidOrUser::Did(number), ForwardingBranch::To) = (fork, branch) {
+            dids.extend(view.number(*number).map(|row| row.number));
+        }
+    }
+    dids
+}
+
 /// [`stands_in`], for the paths that `begin` finds to the failed attempt and to the next.
 fn decide(
     view: &View,

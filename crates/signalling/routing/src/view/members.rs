@@ -1,11 +1,11 @@
-//! Each account's SIP users, extensions and limits. A change rebuilds only the entries of the accounts it affects.
+//! Each account's SIP users and extensions. A change rebuilds only the entries of the accounts it affects.
 
-use super::{View, pool_name};
+use super::View;
 use crate::plan::CallOrigin;
 use rustc_hash::FxHashMap;
 use schema::Destination;
 use schema::tables::{IndexTerm, Tables};
-use schema::{CowMap, Extension, Name, Trunk, User};
+use schema::{CowMap, Extension, Name, User};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -30,8 +30,6 @@ type CallerWithPlanAndDeck<'t> = (CallOrigin<'t>, &'t Name, Option<&'t Name>);
 #[derive(Clone, Debug, Default)]
 pub(super) struct AccountIndex {
     pub(super) members: CowMap<Name, Arc<AccountMembers>>,
-    /// One pseudo-trunk per account with channel or CPS limits, which holds only those limits.
-    pub(super) pools: CowMap<Name, Arc<Trunk>>,
     /// The extensions of each account's queues and rooms.
     venues: Arc<FxHashMap<Name, Vec<(Extension, Destination)>>>,
     /// The number of accounts with a SIP domain.
@@ -90,14 +88,6 @@ impl AccountIndex {
             }
             next.domains += usize::from(now.is_some_and(|account| account.domain.is_some()));
             next.domains -= usize::from(was.is_some_and(|account| account.domain.is_some()));
-            match now.filter(|account| account.channels > 0 || account.cps > 0) {
-                Some(row) => {
-                    let (account, unlimited) = (Some(name.clone()), Trunk::named(&pool_name(name)));
-                    let pool = Trunk { account, channels: row.channels, cps: row.cps, ..unlimited };
-                    next.pools.insert(name.clone(), pool.into())
-                }
-                None => next.pools.remove(name),
-            };
         });
         for account in customers {
             let (old, new) = (self.products(before, account), next.products(after, account));

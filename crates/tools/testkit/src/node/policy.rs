@@ -20,6 +20,8 @@ pub struct SimulatedNodeConditions {
     pub admit: Option<ChannelRefusal>,
     /// Trunks that have no channel, and as `account:NAME` the accounts that have none for a leg that they forward.
     pub full: Vec<&'static str>,
+    /// The accounts whose paid channels are in use, so that their calls burst.
+    pub bursting: Vec<&'static str>,
     /// Trunks whose gateways are known to be down.
     pub down: Vec<&'static str>,
     /// Credit available per call to an account with credit control.

@@ -274,6 +274,15 @@ fn features(row: &Cdr, provider: &Provider) -> Vec<&'static str> {
     all
 }
 
+/// An account pays for bursting at most once per row, for no longer than the row lasts.
+fn check_bursting(row: &Cdr) {
+    let bursts: Vec<_> = row.charges().filter(|charge| charge.role.name() == "burst").collect();
+    let accounts: BTreeSet<&str> = bursts.iter().map(|charge| &*charge.account).collect();
+    assert_eq!(accounts.len(), bursts.len(), "{row:?}");
+    let seconds = row.integer(cdr::Column::DurationMs).unwrap_or(0).div_ceil(1_000);
+    assert!(bursts.iter().all(|charge| charge.billed_seconds <= seconds), "{row:?}");
+}
+
 async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
     let (mut random, start) = (SeededRng(seed), (MARCH + 1) * DAY);
     let mut provider = Provider::new(&mut random, MARCH * DAY);
@@ -306,6 +315,7 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
             let stored = FinishedRow::read(&FinishedRow::bytes(&row, None).unwrap()).unwrap();
             let row = crate::csv_file::CsvRowBuffers::default().cdr(&origin, &stored);
             seen.extend(features(&row, &provider));
+            check_bursting(&row);
             quarter.pending[site].push(row);
         }
     }
@@ -315,6 +325,12 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
         quarter.close(cycle);
     }
     seen.extend(quarter.check_vendors(cycle));
+    for entry in quarter.switch.sites[0].node.entries.lock().iter() {
+        if let EntryKind::Fee { name, year, quantity, .. } = &entry.item {
+            seen.extend(year.as_ref().map(|_| "yearly_fee"));
+            seen.extend((**name == *"channels" && *quantity < 0).then_some("product_refund"));
+        }
+    }
     CUSTOMERS.iter().for_each(|(account, ..)| quarter.check(account));
     for Issued { record, calls, late } in &quarter.issued {
         assert_eq!(quarter.itemised(record, late), *calls, "{:?}", record.number());
@@ -324,13 +340,13 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
 }
 
 #[tokio::test]
-async fn books_agree_while_rates_taxes_bundles_and_exchange_rates_change() {
+async fn books_agree_while_products_rates_taxes_bundles_and_exchange_rates_change() {
     let mut seen = BTreeSet::new();
     for seed in 0..setting("BOOKS_SEEDS", 2) {
         println!("seed {seed}");
         run(seed, &mut seen).await;
     }
-    let all = "bundle called caller cancel continued converted credit forwarder ingress_vendor jurisdiction late_cost menu \
-               offset one_off reissue trunk_deck vendor";
+    let all = "bundle burst called caller cancel continued converted credit forwarder ingress_vendor jurisdiction \
+               late_cost menu offset one_off product_refund reissue trunk_deck vendor yearly_fee";
     assert_eq!(Vec::from_iter(seen).join(" "), all);
 }

@@ -1,4 +1,4 @@
-//! A provider whose rates, taxes, bundles and exchange rates keep changing, and its calls of every kind.
+//! A provider whose products, rates, taxes, bundles and exchange rates keep changing, and its calls of every kind.
 
 use super::business::SeededRng;
 use crate::csv_file::time_text;
@@ -29,6 +29,12 @@ number = [
   { number = '+442071230003', account = 'acme', to = 'menu:main' },
   { number = '+442071230004', account = 'bolt', to = 'number:+12012340001' },
   { number = '+442071230005', account = 'bolt', to = 'group:team' },
+]
+product = [
+  { name = 'trunk', channels = 9, burst_channels = 5, burst_price = '0.037', fee = [
+    { name = 'channels', per = 'channel', amount = '1.37', price_changes = [{ from = '2026-04-18', amount = '1.41' }] },
+  ] },
+  { name = 'yearly', burst_price = '0.011', fee = [{ name = 'numbers', per = 'number', amount = '19.99', every = 'year' }] },
 ]
 menu = [{ name = 'main', prompt = 'no-credit', retries = 0, on_failure = 'number:+441134960123', options = [
   { digits = '1', to = 'trunk:acme' },
@@ -115,12 +121,13 @@ impl Provider {
             "{ name = 'uk', minutes = 5, prefixes = ['44'] }",
             "{ name = 'uk', minutes = 9, prefixes = ['447'] }, { name = 'all', minutes = 99, prefixes = [''] }",
         ]);
+        let product = random.pick(&["", "product = 'trunk'", "product = 'trunk'\nchannels = 30", "product = 'yearly'"]);
         self.customers[index] = format!(
             "[[trunk]]\nname = '{name}'\naccount = '{name}'\nrefer = 'follow'\n\
              ingress = {{ from = '192.0.2.{host}', plan = 'all', caller_policy = 'pass'{of_trunk} }}\n\
              egress = {{ gateways = ['192.0.2.{host}:5060'] }}\n\
              [[account]]\nname = '{name}'\ncurrency = '{currency}'\ntimezone = '{zone}'\nplan = 'all'\n\
-             sell_deck = '{deck}'\ninbound_deck = '{inbound}'\nbundle = [{bundle}]\n\
+             sell_deck = '{deck}'\ninbound_deck = '{inbound}'\nbundle = [{bundle}]\n{product}\n\
              fee = [{{ name = 'service', amount = {fee} }}]\n\
              [account.invoice]\nname = '{name}'\naddress = ['2 Quay']\nseller = 'us'\ntax = [\n\
              {{ name = 'Sales tax', percent = '{tax}' }}, {{ name = 'Levy', percent = '2.5', from = '2026-04-11' }}]\n"
@@ -141,6 +148,7 @@ pub(super) fn place(view: &mut View, random: &mut SeededRng, now: u64) -> Vec<Cd
     let mut world = World::new(now, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 4]);
     std::mem::swap(&mut world.node.view, view);
     (world.now.wall, world.node.restores) = (Wall(now), random.below(4) == 0);
+    world.node.policy.bursting = random.pick(&[&[][..], &[], &["acme"], &["acme", "bolt"]]).to_vec();
     let caller = random.below(3) as usize;
     let callee = if caller == CARRIER { random.below(2) as usize } else { 1 - caller };
     let number = match random.below(if caller == CARRIER { 4 } else { 7 }) {

@@ -1,14 +1,14 @@
 //! What edits imply for the life cycle of DIDs: the settings and caller IDs that a new status ends.
 
-use super::{EditResult, RowEdits};
-use crate::column::ReferenceKind;
+use super::caller_ids::without_caller_ids;
+use super::{EditResult, RowEdits, reopening};
 use crate::digits::E164;
 use crate::resource::ownership::forbidden;
 use crate::resource::{CustomerEditContext, EditError, EditErrorCode};
 use crate::row::{Kind, Row, RowKey};
-use crate::rows::{CallerPolicy, Number, NumberStatus, PortStatus};
+use crate::rows::{Number, NumberStatus, PortDirection, PortStatus};
 use crate::tables::Tables;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Whether a new row assigns a DID from stock, and so may replace the row `old`.
@@ -42,6 +42,7 @@ impl RowEdits {
 pub(super) fn follow(before: &Tables, after: &mut Tables, nodes: &CustomerEditContext) -> EditResult<()> {
     if !std::ptr::eq(before.ports(), after.ports()) {
         check_completions(before, after)?;
+        reopening::restore_numbers(before, after, nodes)?;
         after.follow_port_orders(before, false);
     }
     let (mut left, mut keys) = (BTreeSet::new(), BTreeSet::new());
@@ -59,6 +60,9 @@ pub(super) fn follow(before: &Tables, after: &mut Tables, nodes: &CustomerEditCo
     });
     let has_left =
         |number: E164| left.contains(&number) || before.did(number).is_some_and(|did| left.contains(&did.number));
+    if !std::ptr::eq(before.ports(), after.ports()) && !nodes.withheld.has("saved_settings") {
+        reopening::save_settings(before, after, &keys);
+    }
     for key in keys {
         let Some(row) = after.get(&key) else { continue };
         if let Some(patch) = without_caller_ids(&row, has_left) {
@@ -69,22 +73,6 @@ pub(super) fn follow(before: &Tables, after: &mut Tables, nodes: &CustomerEditCo
     Ok(())
 }
 
-/// The patch that removes a row's caller ID and emergency callback number, if they have left service.
-fn without_caller_ids(row: &Row, has_left: impl Fn(E164) -> bool) -> Option<Value> {
-    let mut patch = Value::Null;
-    for reference in row.references() {
-        if matches!(reference.target, RowKey::Number(number) if has_left(number)) {
-            *reference.field.split('.').fold(&mut patch, |table, key| &mut table[key]) = Value::Null;
-            if let (Row::Trunk(trunk), ReferenceKind::CallerId) = (row, reference.how)
-                && trunk.ingress.as_ref().is_some_and(|ingress| ingress.caller_policy == CallerPolicy::Replace)
-            {
-                patch["ingress"]["caller_policy"] = json!("owned");
-            }
-        }
-    }
-    patch.is_object().then_some(patch)
-}
-
 /// Checks that an order says `completed` exactly if its numbers have moved.
 fn check_completions(before: &Tables, after: &Tables) -> EditResult<()> {
     for now in after.ports().values() {
@@ -93,8 +81,10 @@ fn check_completions(before: &Tables, after: &Tables) -> EditResult<()> {
         let is_completed = now.status == PortStatus::Completed;
         let same = was
             .filter(|was| (was.direction, &was.account, &was.numbers) == (now.direction, &now.account, &now.numbers));
-        let (what, hint) = if was_completed && (!is_completed || same.is_none()) {
-            ("the order is completed, and its numbers have moved", "create an order in the other direction")
+        let (what, hint) = if was_completed && same.is_none() {
+            ("the order is completed, and its numbers have moved", "reopen it before you change them")
+        } else if was_completed && now.status == PortStatus::Cancelled && now.direction == PortDirection::In {
+            ("the port-in is completed, and cancelling it would delete active DIDs", "reopen it first")
         } else if is_completed && same.is_none_or(|was| was.status == PortStatus::Cancelled) {
             ("only an open order can be completed, with the numbers that it has", "save it as requested first")
         } else {

@@ -152,7 +152,7 @@ fn words(schedule: &Schedule) -> impl Iterator<Item = &str> {
     words.map(|word| word.trim_start_matches('+'))
 }
 
-fn action_of(change: &ScheduledChange) -> Option<EditAction> {
+pub(super) fn action_of(change: &ScheduledChange) -> Option<EditAction> {
     let kind = Kind::of_plural(&change.table)?;
     let key = || RowKey::of_id(kind, change.parent.as_deref(), change.key.as_deref()?);
     let row = || serde_json::from_str(change.row.as_deref()?).ok();

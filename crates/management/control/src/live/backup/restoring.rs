@@ -105,6 +105,7 @@ impl BackupWorker {
             dry_run: false,
             expect: None,
             since: None,
+            overwrite: true,
             upload,
             progress: Arc::default(),
         };

@@ -14,7 +14,7 @@ use backups::{Backup, CallArchive, ManifestDay};
 use futures_util::future::{join_all, try_join_all};
 use placement::NodeId;
 use primitives::clock::Wall;
-use recordings::{ObjectName, Store};
+use recordings::{ObjectName, Store, StoredObject};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
@@ -264,6 +264,11 @@ impl RecordingsDataSet {
         let theirs = BTreeSet::from_iter(
             pages(usize::MAX, Instant::now() + PEER_DISK_REQUEST_TIMEOUT, question, turn).await.0.rows,
         );
+        // This node was down when the recording was deleted. Its audio goes now, and so is not sent.
+        if theirs.contains(&ObjectName::Deleted.to_string()) && !names.contains(&ObjectName::Deleted) {
+            let mark = StoredObject { call: call.to_owned(), name: ObjectName::Deleted, content: bytes::Bytes::new() };
+            store.put_here(mark).await?;
+        }
         let lacking: Vec<ObjectName> =
             names.iter().filter(|name| !theirs.contains(&name.to_string())).cloned().collect();
         for names in lacking.chunks(CONCURRENT_RECORDING_OBJECT_COPIES) {

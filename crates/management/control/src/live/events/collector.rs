@@ -15,8 +15,9 @@ use events::{EVENT_RETENTION, Event};
 use primitives::clock::Wall;
 use raft_store::RevisionInfo;
 use schema::resource::Audience;
-use schema::{EventType, Row};
+use schema::{EventType, PortOrder, Row, RowKey};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use supervise::{PanicSafeBatch, ServiceSpec, ServiceStateGuard};
@@ -30,8 +31,9 @@ const IDLE_EVENT_COLLECTION_INTERVAL: Duration = Duration::from_millis(200);
 const EVENT_COLLECTION_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The most CDRs turned into events in one collection.
 const MAX_CDRS_PER_EVENT_BATCH: usize = 2000;
-/// The largest revision that is searched for port orders, in rows. A larger one is an import or a restore.
-const MAX_PORT_ORDER_SEARCH_ROWS: u64 = 20_000;
+/// The largest revision that is searched for port orders and emergency addresses, in rows. A larger one is an import
+/// or a restore.
+const MAX_REVISION_SEARCH_ROWS: u64 = 20_000;
 
 type EventCollectionError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -226,7 +228,14 @@ impl EventCollector {
         }
         if reports_for_cluster(parts) {
             // The event of the revision comes last, because it marks the revision as reported.
-            let of_revision = |info: &RevisionInfo| port_orders(&parts.tables, info).into_iter().chain([changed(info)]);
+            let of_revision = |info: &RevisionInfo| {
+                let mut found = port_orders(&parts.tables, info);
+                if events.demand().has(EventType::LocationChanged) {
+                    found.extend(location_changes(&parts.tables, info));
+                }
+                found.push(changed(info));
+                found
+            };
             events.publish(&missing.iter().rev().flat_map(of_revision).collect::<Vec<_>>())?;
             reported = current;
         }
@@ -244,7 +253,7 @@ fn occurrence(info: &RevisionInfo) -> String {
 /// An event for each port order that a revision created or changed.
 fn port_orders(handle: &raft_store::Handle, info: &RevisionInfo) -> Vec<Event> {
     let view = handle.view();
-    if view.tables().ports().is_empty() || info.added + info.changed + info.deleted > MAX_PORT_ORDER_SEARCH_ROWS {
+    if view.tables().ports().is_empty() || info.added + info.changed + info.deleted > MAX_REVISION_SEARCH_ROWS {
         return Vec::new();
     }
     let rows = handle.written(info.revision).inspect_err(|error| {
@@ -253,11 +262,56 @@ fn port_orders(handle: &raft_store::Handle, info: &RevisionInfo) -> Vec<Event> {
     let event = |row: Row| {
         let Row::Port(order) = &row else { return None };
         let audiences = [Audience::Provider, Audience::Customer(order.account.clone())];
-        let [all, own] = audiences.map(|audience| view.tables().to_json(&row, &audience));
+        let shown = Row::Port(PortOrder { saved_settings: Vec::new(), ..PortOrder::clone(order) }.into());
+        let [all, own] = audiences.map(|audience| view.tables().to_json(&shown, &audience));
         let event = Event::new(EventType::PortChanged, (&order.name, &occurrence(info)), show_time(info.at), &all);
         Some(event.visible_to(&order.account, &own))
     };
     rows.into_iter().flatten().filter_map(event).collect()
+}
+
+/// An event for each emergency address that a revision added, changed or removed.
+fn location_changes(handle: &raft_store::Handle, info: &RevisionInfo) -> Vec<Event> {
+    if info.added + info.changed + info.deleted > MAX_REVISION_SEARCH_ROWS {
+        return Vec::new();
+    }
+    let (replaced, written) = match (handle.read_replaced_rows(info.revision), handle.written(info.revision)) {
+        (Ok(replaced), Ok(written)) => (replaced, written),
+        (Err(error), _) | (_, Err(error)) => {
+            tracing::warn!(%error, revision = info.revision, "events: failed to read a revision; its addresses get no event");
+            return Vec::new();
+        }
+    };
+    let mut versions = BTreeMap::<RowKey, (Option<Row>, Option<Row>)>::new();
+    for row in replaced.into_iter().filter(|row| row.location().is_some()) {
+        let key = row.key();
+        versions.entry(key).or_default().0 = Some(row);
+    }
+    for row in written.into_iter().filter(|row| row.location().is_some()) {
+        let key = row.key();
+        versions.entry(key).or_default().1 = Some(row);
+    }
+    let view = handle.view();
+    let show = |row: &Option<Row>| Some(view.tables().to_json(row.as_ref()?, &Audience::Provider)["location"].take());
+    let mut events = Vec::new();
+    for (key, (was, now)) in versions {
+        if was.as_ref().and_then(Row::location) == now.as_ref().and_then(Row::location) {
+            continue;
+        }
+        let account = now.as_ref().or(was.as_ref()).and_then(Row::account).map_or("", |account| account);
+        let data = json!({
+            "table": key.kind().plural(),
+            "key": key.id(),
+            "account": account,
+            "location": show(&now),
+            "previous": show(&was),
+            "revision": info.revision,
+        });
+        let event =
+            Event::new(EventType::LocationChanged, (&key.to_string(), &occurrence(info)), show_time(info.at), &data);
+        events.push(event.visible_to(account, &data));
+    }
+    events
 }
 
 fn changed(info: &RevisionInfo) -> Event {

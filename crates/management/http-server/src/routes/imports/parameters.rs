@@ -49,7 +49,8 @@ macro_rules! sheet_parameters {
                 let (sheet, file, who) = (sheet.take(), file.take(), who.take());
                 let (replace, dry_run, expect, since) = (*replace, *dry_run, *expect, *since);
                 let (comment, id) = (comment.take(), id.take());
-                ImportParameters { profile, sheet, replace, dry_run, expect, since, file, who, comment, id }
+                let overwrite = false;
+                ImportParameters { profile, sheet, replace, overwrite, dry_run, expect, since, file, who, comment, id }
             }
         }
     };
@@ -74,6 +75,9 @@ sheet_parameters!(OfNumbers {
     /// Allow caller IDs and destinations of other accounts.
     #[serde(default)]
     pub(super) allow_foreign: bool,
+    /// Also replace what customers and operators have changed.
+    #[serde(default)]
+    pub(super) overwrite: bool,
     /// Account for rows without one.
     pub(super) account: Option<String>,
     /// Destination for rows without one, such as `trunk:acme-pbx`.
@@ -104,6 +108,9 @@ sheet_parameters!(OfTable {
     /// Allow caller IDs and destinations of other accounts.
     #[serde(default)]
     pub(super) allow_foreign: bool,
+    /// Also replace what customers and operators have changed.
+    #[serde(default)]
+    pub(super) overwrite: bool,
 });
 
 sheet_parameters!(OfUsers {
@@ -113,6 +120,9 @@ sheet_parameters!(OfUsers {
     /// Allow caller IDs and destinations of other accounts.
     #[serde(default)]
     pub(super) allow_foreign: bool,
+    /// Also replace what customers and operators have changed.
+    #[serde(default)]
+    pub(super) overwrite: bool,
     /// Account for rows without one.
     pub(super) account: Option<String>,
     /// Country of numbers without a country code, such as `GB`.

@@ -165,11 +165,13 @@ fn values(column: &Column, keys: &[RowKey]) -> Vec<Value> {
     let block = |net: u8| [json!(format!("10.0.{net}.1")), json!(format!("10.0.{net}.0/24"))];
     match column.kind() {
         JsonType::Boolean => vec![json!(true), json!(false)],
+        JsonType::Integer if column.key == "channels" => vec![json!(1), json!(9)],
         JsonType::Integer => vec![json!(column.value.range.0), json!(column.value.range.1)],
         _ if column.value.format == Some("cidr") => (1..=11).flat_map(block).collect(),
         _ if column.value.format == Some("e164") => vec![json!(ACME_NUMBER), json!(BRAVO_NUMBER), json!(MOBILE_NUMBER)],
         _ if column.value.format == Some("iso-3166-alpha-2") => vec![json!("GB"), json!("FR")],
         _ if column.value.format == Some("email") => vec![json!("a@acme.test")],
+        _ if column.key == "blocked_callers" => vec![json!("44"), json!(BRAVO_NUMBER)],
         _ if column.key == "voicemail_pin" => vec![json!("2718"), json!("3141")],
         _ if column.value.format == Some("decimal") || column.key == "extension" => vec![json!("101"), json!("112")],
         _ if !column.value.keywords.is_empty() => column.value.keywords.iter().map(|word| json!(word)).collect(),
@@ -200,7 +202,10 @@ fn as_acme(tables: &Tables, key: &RowKey, patch: Value) -> Option<Tables> {
 #[test]
 fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
     let start = testkit::tables::view(ISOLATION_TEST_TABLES).tables().clone();
-    let rights = json!({ "self_service": { "phones": 9, "allowed_countries": true, "notifications": true } });
+    let rights = json!({ "self_service": {
+        "phones": 9, "allowed_countries": true, "notifications": true, "max_channels": 9, "block_callers": true,
+        "divert_all": true,
+    } });
     let start = apply(&start, Audience::Provider, EditAction::Patch(RowKey::Account("acme".into()), rights)).unwrap();
     let keys: Vec<RowKey> = start.rows().map(|row| row.key()).collect();
     let mut choices = Vec::new();

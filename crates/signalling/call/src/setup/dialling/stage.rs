@@ -225,7 +225,10 @@ impl DialStage {
                 }
                 let is_down = matches!(refused, ChannelRefusal::Down);
                 let failover = if is_down { FailoverMode::Deferred } else { FailoverMode::ByCause };
-                let (failure, reason) = failure_of(refused);
+                let (mut failure, reason) = failure_of(refused);
+                if attempt.is_customer_full(env, refused) {
+                    failure = AttemptFailure::CustomerFull;
+                }
                 abort(core, *attempt, failure, reason, failover)
             }
             (Self::Acquiring { attempt, .. }, _) => {

@@ -134,9 +134,19 @@ impl<'a> Planner<'a> {
         Err(if is_disabled || plan.is_some() { Refusal::Disabled } else { Refusal::CalleeSuspended })
     }
 
-    /// Rejects a DID of a suspended account, which must not forward calls at the account's cost either.
+    /// Rejects a DID of a suspended account, which must not forward calls at its cost either, and a caller that the
+    /// account blocks.
     pub(super) fn check_owner(&mut self, row: &Number) -> Result<(), Refusal> {
-        self.check_callee(gate::owner(self.view, row), || format!("number {}", row.number))
+        let owner = gate::owner(self.view, row);
+        self.check_callee(owner, || format!("number {}", row.number))?;
+        let Some(account) = owner.and_then(|name| self.view.account(name)) else { return Ok(()) };
+        if self.is_calling_back || !account.blocked_callers.iter().any(|prefix| self.caller.begins_with(*prefix)) {
+            return Ok(());
+        }
+        self.note(false, || {
+            (format!("number {}", row.number), String::new(), "its account blocks the caller".to_owned())
+        });
+        Err(Refusal::DeniedCaller { why: "caller blocked by the called account", has_redress: false })
     }
 
     /// Rejects a callee of a suspended `account`. `what` names the callee.
