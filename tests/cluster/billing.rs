@@ -10,4 +10,5 @@ pub(crate) mod imports;
 pub(crate) mod invoices;
 pub(crate) mod mail;
 pub(crate) mod migration;
+pub(crate) mod products;
 pub(crate) mod uploads;

@@ -87,6 +87,13 @@ fn numbers_are_assigned_ported_in_and_ported_out() {
     pbx.dial(&sip, ASSIGNED_DID, WAIT_TIMEOUT).expect("answered");
     assert!(talking([5, 3]), "the call leaves through the carrier");
     assert!(!run(&node, "export").contains("caller = "));
+
+    for command in Page::read("routing/number-stock.md").commands("Reopen a port") {
+        run(&node, &command.replace("acme-1", "acme-2"));
+    }
+    wait_fees(&node, 10);
+    carrier.dial(&sip, ASSIGNED_DID, WAIT_TIMEOUT).expect("the number is in service again");
+    assert!(run(&node, "export").contains("caller = "));
     assert!(pbx.hang_up_all(WAIT_TIMEOUT));
 }
 

@@ -120,8 +120,22 @@ fn recording_has_each_leg_through_notice_pause_hold_and_transfer() {
     wait_until("the call's page has a player", WAIT_TIMEOUT, || admin.get(&page).body().contains("<audio"));
     let viewer = Session::of_new_login(&node, &["vic", "--role", "viewer"]);
     assert_eq!(viewer.get(&format!("{page}/recording")).status(), 403);
+
+    let has_audio_files = || {
+        let found = Command::new("find").arg(lab.dir()).args(["-name", "*.ulaw"]).output();
+        !found.expect("find starts").stdout.is_empty()
+    };
+    assert!(has_audio_files());
+    recording.type_section(&lab, "Delete a recording");
+    assert!(!has_audio_files());
+    assert_eq!(recording.get("/audio", &[]).0, 404);
+
     let audit = admin.get("/audit").into_body();
-    assert!(["Paused", "Resumed", "Accessed"].iter().all(|what| audit.contains(&format!("{what} the recording"))));
+    assert!(
+        ["Paused", "Resumed", "Accessed", "Deleted"]
+            .iter()
+            .all(|what| audit.contains(&format!("{what} the recording")))
+    );
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn wrong_clock_differing_node_and_taken_port_are_reported() {
 /// A carrier that the nodes cannot send to, and a phone whose secrets and number must stay out of the bundle.
 const TABLES_WITH_UNREACHABLE_CARRIER: &str = r#"
 account = [{ name = "acme", currency = "EUR", email = ["anna@example.com"] }]
-user = [{ name = "anna", account = "acme", password = "a-secret-of-the-phone", voicemail_pin = "7391" }]
+user = [{ name = "anna", account = "acme", password = "a-secret-of-the-phone", voicemail = true, voicemail_pin = "7391" }]
 number = [{ number = "+493055500177", account = "acme", to = "user:anna" }]
 trunk = [{ name = "alpha", egress = { gateways = [{ address = "127.0.0.9:5061", transport = "tls" }], username = "us", password = "a-secret-of-the-carrier" } }]
 "#;
@@ -51,18 +51,20 @@ trunk = [{ name = "alpha", egress = { gateways = [{ address = "127.0.0.9:5061", 
 #[test]
 fn finding_register_trace_and_bundle_cover_all_nodes() {
     let lab = Lab::shared();
-    let cluster = Cluster::three_sites(&lab);
+    let mut cluster = Cluster::three_sites(&lab);
     cluster.wait_revision(cluster.apply("fra-1", TABLES_WITH_UNREACHABLE_CARRIER), WAIT_TIMEOUT);
-    let (fra, lon) = (cluster.member("fra-1"), cluster.member("lon-1"));
 
-    let trace = || fra.cli(&["registrations", "trace", "anna", "--seconds", "0"]).1;
-    assert!(trace().contains("no REGISTER was captured"));
-    assert_eq!(Agent::bind(&lab, 20, 5060).register(&lon.sip(), "anna", "a-secret-of-the-phone"), 200);
-    let traced = trace();
+    let (_, output) = cluster.member("fra-1").cli(&["registrations", "trace", "anna", "--seconds", "0"]);
+    assert!(output.contains("no REGISTER was captured"), "{output}");
+    let phone = Agent::bind(&lab, 20, 5060);
+    assert_eq!(phone.register(&cluster.member("lon-1").sip(), "anna", "a-secret-of-the-phone"), 200);
+    let command = Page::read("operate/read-a-ladder.md").commands("Trace a registration").concat();
+    let traced = cluster.type_at("fra-1", &command, &[("--seconds 120", "--seconds 0")]);
     for part in [" lon-1 udp ", "REGISTER sip:", "SIP/2.0 401", "response=\"xxxxxxxx", "SIP/2.0 200"] {
         assert!(traced.contains(part), "{part} is not in {traced}");
     }
 
+    let (fra, lon) = (cluster.member("fra-1"), cluster.member("lon-1"));
     let labels = r#"check="listeners",subject_type="trunk",subject="alpha""#;
     let reported = || cluster.members().iter().map(|node| node.metric("tandem_findings", labels)).sum::<f64>();
     wait_until("one node reports the finding", HANG_LIMIT, || reported() == 1.0);
@@ -74,9 +76,10 @@ fn finding_register_trace_and_bundle_cover_all_nodes() {
         finding_at(fra).is_some_and(|it| Some(it) == finding_at(lon))
     });
 
-    let file = lab.path("bundle.zip");
-    let (status, text) = lon.cli(&["doctor", "--bundle", &file.to_string_lossy()]);
-    assert!(status == Some(0) && std::fs::read(&file).is_ok_and(|bytes| bytes.starts_with(b"PK")), "{text}");
+    let command = Page::read("operate/doctor.md").commands("Collect a bug report").concat();
+    let output = cluster.type_at("lon-1", &command, &[]);
+    assert!(std::fs::read(lab.path("tandem.zip")).is_ok_and(|bytes| bytes.starts_with(b"PK")), "{output}");
+    let lon = cluster.member("lon-1");
     let (_, bundle) = node::send("GET", &format!("{}/api/v1/doctor/bundle", lon.node().url()), "text/plain", "");
     let files = &serde_json::from_str::<Value>(&bundle).expect("JSON")["files"];
     for (name, part) in [

@@ -151,7 +151,9 @@ fn disable(cluster: &mut Cluster<'_>, peers: &Peers) {
     peers.pbx.dial(&fra.sip(), "999", WAIT_TIMEOUT).expect("an emergency call uses a disabled trunk");
     wait_until("beta to return", WAIT_TIMEOUT, || peers.pbx.dial(&fra.sip(), LONDON, WAIT_TIMEOUT).is_ok());
     assert!(began.elapsed() >= Duration::from_secs(3));
-    wait_until("the key to be removed", WAIT_TIMEOUT, || fra.cli(&["export"]).1.matches("disabled_until").count() == 1);
+    wait_until("the key to be removed", WAIT_TIMEOUT, || {
+        fra.cli(&["export"]).1.matches("disabled_until =").count() == 1
+    });
     refuses(fra, "trunks disable alpha --until 2020-01-01T00:00:00Z", "in the future");
 
     follow(cluster, "Enable a trunk", &[]);
@@ -206,7 +208,11 @@ fn apply_over_interventions(cluster: &mut Cluster<'_>, peers: &Peers) {
         follow(cluster, heading, &[]);
     }
     let (status, output) = cluster.try_apply("lon-1", file);
-    assert_eq!(status, Some(0), "{output}");
+    assert!(status == Some(0) && output.contains("kept `suspended` and `divert`"), "{output}");
+    assert_eq!(peers.pbx.dial(&cluster.member("lon-1").sip(), LONDON, WAIT_TIMEOUT), Err(403));
+
+    // `try_apply` has left the file there.
+    let output = cluster.type_at("lon-1", "tandem apply -f tables-lon-1.toml --overwrite 2>&1", &[]);
     for loss in [
         "account acme: it is no longer suspended, its numbers are no longer diverted",
         "trunk alpha: it is no longer disabled",

@@ -31,7 +31,7 @@ impl<'lab> Firm<'lab> {
             "account = [{{ name = 'firm', currency = 'EUR', product = 'sold' }}]
             plan = [{{ name = 'firm', route = [{{ prefix = '', trunks = ['telco'] }}] }}]
             user = [{{ name = 'line', account = 'firm', password = 'secret' }}]
-            screen = [{{ name = 'sos', emergency = [{{ numbers = ['112'], trunks = ['telco'] }}] }}]
+            screen = [{{ name = 'sos', emergency = [{{ number = '112', trunks = ['telco'] }}] }}]
             number = [
               {{ number = '{PBX_DID}', account = 'firm', to = 'trunk:firm' }},
               {{ number = '{LINE_DID}', account = 'firm', to = 'user:line' }},

@@ -20,7 +20,7 @@ async fn a_restart_keeps_every_row_and_the_whole_history() {
     assert_eq!(fixture.handle.history(), history);
     assert_eq!(fixture.handle.revision(), 2);
     assert_eq!(history[0].who, by.who);
-    assert_eq!((history[0].added, history[0].changed, history[0].deleted), (37, 0, 0));
+    assert_eq!((history[0].added, history[0].changed, history[0].deleted), (38, 0, 0));
 }
 
 #[tokio::test]

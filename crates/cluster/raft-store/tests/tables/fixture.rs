@@ -163,6 +163,10 @@ name = "billing"
 kind = "postgres"
 url = "postgres://db.example/cdr"
 
+[[product]]
+name = "trunk"
+fee = [{ name = "service", amount = "15.50" }]
+
 [[profile]]
 name = "pbx"
 trunk = { codecs = ["PCMA"] }
@@ -208,6 +212,7 @@ pub(crate) fn altered(row: &Row) -> Option<Row> {
         Kind::Mailer => json.replace("mail.example", "other.example"),
         Kind::Storage => json.replace("3650", "3651"),
         Kind::Sink => json.replace("db.example", "other.example"),
+        Kind::Product => json.replace("15.5", "16.5"),
         Kind::Profile => json.replace("PCMA", "PCMU"),
         Kind::Port => json.replace("Gamma", "Delta"),
         Kind::Stream => json.replace("agent.example", "other.example"),

@@ -105,7 +105,7 @@ fn knows_overwrite(client: &Client) -> bool {
 }
 
 /// Repeats on standard error what a change took away without asking, because scripts often discard the diff. A file
-/// from version control would otherwise end an account's suspension unnoticed.
+/// from version control would otherwise remove an account's credit limit unnoticed.
 fn warn_of_losses(api::Applied { losses, revision, .. }: &api::Applied) {
     if losses.is_empty() {
         return;

@@ -45,7 +45,7 @@ async fn forwarded_call_takes_a_channel_of_the_account_that_forwards_it() {
     let (offered, from) = callee.request(Method::Invite).await;
     assert_eq!(used(&bench), each(1));
     other.send(&invite(&other, bench.address), bench.address).await;
-    response(&other, 503).await;
+    response(&other, 486).await;
     callee.answer(&offered, from, 486, &[]).await;
     response(&caller, 486).await;
     until("everything is given back", || used(&bench) == each(0)).await;
