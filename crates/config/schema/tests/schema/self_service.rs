@@ -39,6 +39,14 @@ fn tables(keys: &str) -> Tables {
     tables_of(&format!("{TABLES}{keys}"))
 }
 
+/// The patch that gives a row an emergency address.
+fn with_address(callback: Option<&str>) -> Value {
+    json!({ "location": {
+        "country": "GB", "city": "Leeds", "street": "Briggate", "house_number": "1", "postal_code": "LS1 6HD",
+        "callback": callback,
+    } })
+}
+
 /// As the customer of `a`: creates a row in `TABLE`, or patches `TABLE:ID`, or deletes it if `fields` is null.
 fn act(tables: &Tables, row: &str, fields: &Value) -> Result<Tables, EditError> {
     let action = match Kind::of_word(row) {
@@ -67,21 +75,9 @@ fn each_right_decides_exactly_its_changes() {
         ("allowed_countries = true", "account:a", json!({ "customer_countries": ["GB"] })),
         ("notifications = true", "account:a", json!({ "email": ["a@a.test"], "warn_below": "5" })),
         ("max_channels = 30", "account:a", json!({ "channels": 30 })),
-        (
-            "emergency_addresses = true",
-            "account:a",
-            json!({ "location": { "country": "GB", "city": "Leeds", "street": "Briggate" } }),
-        ),
-        (
-            "emergency_addresses = true",
-            "trunk:pbx",
-            json!({ "location": { "country": "GB", "city": "Leeds", "street": "Briggate" } }),
-        ),
-        (
-            "emergency_addresses = true",
-            "number:+442071230001",
-            json!({ "location": { "country": "GB", "city": "Leeds", "street": "Briggate" } }),
-        ),
+        ("emergency_addresses = true", "account:a", with_address(None)),
+        ("emergency_addresses = true", "trunk:pbx", with_address(None)),
+        ("emergency_addresses = true", "number:+442071230001", with_address(None)),
         ("block_callers = true", "account:a", json!({ "blocked_callers": ["4470"] })),
         ("divert_all = true", "account:a", json!({ "divert": "number:+447700900123" })),
     ];
@@ -113,11 +109,7 @@ fn no_right_reaches_the_providers_settings_or_another_account() {
         ("account:a", json!({ "divert": "user:bob" }), EditErrorCode::Foreign),
         ("account:a", json!({ "divert": "trunk:paid" }), EditErrorCode::Forbidden),
         ("account:a", json!({ "divert": "number:+112" }), EditErrorCode::Forbidden),
-        (
-            "account:a",
-            json!({ "location": { "country": "GB", "city": "Leeds", "street": "Briggate", "callback": "+442071230002" } }),
-            EditErrorCode::Foreign,
-        ),
+        ("account:a", with_address(Some("+442071230002")), EditErrorCode::Foreign),
         ("account:b", json!({ "blocked_callers": ["44"] }), EditErrorCode::NotFound),
         ("user:anna", json!({ "line_channels": 9 }), EditErrorCode::Forbidden),
         ("number:+442071230001", json!({ "channels": 9 }), EditErrorCode::Forbidden),
@@ -224,7 +216,7 @@ fn brand_takes_only_images_and_plain_web_addresses() {
 
 #[test]
 fn address_of_a_phone_needs_either_of_two_rights() {
-    let moved = json!({ "location": { "country": "GB", "city": "Leeds", "street": "Briggate" } });
-    let is_allowed = |right: &str| act(&tables(&format!("self_service.{right}")), "user:anna", &moved).is_ok();
+    let is_allowed =
+        |right: &str| act(&tables(&format!("self_service.{right}")), "user:anna", &with_address(None)).is_ok();
     assert_eq!(["emergency_addresses = true", "phones = 1", "call_flows = true"].map(is_allowed), [true, true, false]);
 }
