@@ -12,6 +12,8 @@ use crate::rtpengine;
 pub(crate) const ADDRESS: &str = "127.77.2.1:5060";
 /// The name of [`start_as_switch`] in reports.
 pub(crate) const SWITCH_LABEL: &str = "kamailio, same job";
+/// The name of [`start_cluster`] in reports.
+pub(crate) const CLUSTER_LABEL: &str = "kamailio + DMQ + rtpengine";
 /// The name of [`start_with_relay`] in reports.
 pub(crate) const RELAY_LABEL: &str = "kamailio + rtpengine";
 
@@ -22,10 +24,40 @@ pub(crate) fn start(core: usize, callee: SocketAddr, folder: &Path) -> Result<Op
 
 /// The proxy that also routes, limits, hides the topology and writes CDRs; `None` where it is not installed.
 pub(crate) fn start_as_switch(core: usize, callee: SocketAddr, folder: &Path) -> Result<Option<Process>> {
+    start_at(core, ADDRESS.parse()?, callee, folder, &switch_defines(folder)?)
+}
+
+fn switch_defines(folder: &Path) -> Result<Vec<String>> {
     std::fs::write(folder.join("routes"), "prefix(string) vendor(string)\n44:out\n")?;
     let path = folder.display();
-    let defines = [format!("-ACDR_URL=\"flatstore:{path}\""), format!("-ATABLE_URL=\"text://{path}\"")];
-    start_at(core, ADDRESS.parse()?, callee, folder, &defines)
+    Ok(vec![format!("-ACDR_URL=\"flatstore:{path}\""), format!("-ATABLE_URL=\"text://{path}\"")])
+}
+
+/// Three switches that copy their dialogs to each other, and an rtpengine. The first listens at [`ADDRESS`], and posts
+/// each ended call to `webhook`. `None` unless both programs are installed.
+pub(crate) fn start_cluster(
+    core: usize,
+    callee: SocketAddr,
+    webhook: SocketAddr,
+    folder: &Path,
+) -> Result<Option<Vec<Process>>> {
+    let first: SocketAddr = ADDRESS.parse()?;
+    let Some(relay) = rtpengine::start_at(core, folder, first.ip())? else { return Ok(None) };
+    let mut processes = vec![relay];
+    for port in first.port()..first.port() + 3 {
+        let (address, folder) = (SocketAddr::new(first.ip(), port), folder.join(port.to_string()));
+        std::fs::create_dir(&folder)?;
+        let mut defines = switch_defines(&folder)?;
+        defines.extend([
+            format!("-ARTPENGINE=\"udp:{}\"", rtpengine::CONTROL_ADDRESS),
+            format!("-ADMQ_ADDRESS=\"sip:{address}\""),
+            format!("-ADMQ_FIRST_NODE=\"sip:{first}\""),
+            format!("-AWEBHOOK=\"crm=>http://{webhook}\""),
+        ]);
+        let Some(node) = start_at(core, address, callee, &folder, &defines)? else { return Ok(None) };
+        processes.push(node);
+    }
+    Ok(Some(processes))
 }
 
 /// The proxy at `address`, with rtpengine relaying its calls' media at the same host. `None` unless both are installed.

@@ -1,10 +1,11 @@
-//! Measures a call as a provider runs it, and what a webhook adds that wants none of its events.
+//! Measures a call as a provider runs it, beside the nearest setup of Kamailio, and what a webhook adds that wants none of its events.
 
-use crate::figure::{Figure, Limit};
+use crate::figure::{Figure, Limit, Spread};
 use crate::node::{self, Node};
+use crate::process::Process;
 use crate::replication_cost::NodeGroup;
 use crate::signalling::{self, ends};
-use crate::{Benchmark, Options, rated_calls, side_by_side};
+use crate::{Benchmark, Options, kamailio, rated_calls, side_by_side};
 use anyhow::{Result, ensure};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// All three nodes must fit on one core.
-const CPS: f64 = 100.0;
+const CPS: f64 = 200.0;
 /// The most that a call may cost with an idle webhook, relative to one without.
 const IDLE_WEBHOOK_LIMIT: f64 = 1.03;
 const SECRET: &str = "whsec_dGFuZGVtdGFuZGVtdGFuZGVtdGFuZGVt";
@@ -45,7 +46,30 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         samples.extend(side_by_side::counts(&[report], (own + others) * rate / 1e6).then_some(own + others));
     }
     ensure!(!samples.is_empty(), "no sample counted at {rate:.0} CPS; stop other work, or lower --rate");
-    Ok(vec![Figure::alone("CPU per call in production, all three nodes", "µs", &samples, Limit::None)])
+    drop(group);
+    Ok(vec![Figure {
+        peer: Spread::of(&measure_kamailio(options, rate)?),
+        peer_name: kamailio::CLUSTER_LABEL,
+        ..Figure::alone(format!("CPU per call in production at {rate:.0} CPS, all nodes"), "µs", &samples, Limit::None)
+    }])
+}
+
+/// The same for the nearest setup of Kamailio, in µs per call. There are no samples if it is not installed.
+fn measure_kamailio(options: &Options, rate: f64) -> Result<Vec<f64>> {
+    let (folder, (hook, events)) = (tempfile::tempdir()?, receiver()?);
+    let Some(processes) = kamailio::start_cluster(options.core, ends().1, hook, folder.path())? else {
+        return Ok(Vec::new());
+    };
+    let mut samples = Vec::new();
+    for _ in 0..options.repeat {
+        let cpu_us = || [processes[..2].iter(), processes[2..].iter()].map(|some| some.map(Process::cpu_us).sum());
+        let ([own, others], report) = signalling::warm(kamailio::ADDRESS.parse()?, rate, 2 * options.seconds, cpu_us)?;
+        let events = events.swap(0, Ordering::Relaxed);
+        eprintln!("  kamailio: {own:.0} + {others:.0} µs per call; {events} events for {} calls", report.offered);
+        ensure!(events > report.offered * 9 / 10, "Kamailio's webhook is behind");
+        samples.extend(side_by_side::counts(&[report], (own + others) * rate / 1e6).then_some(own + others));
+    }
+    Ok(samples)
 }
 
 pub(crate) fn idle_webhook(options: &Options) -> Result<Vec<Figure>> {
@@ -53,7 +77,7 @@ pub(crate) fn idle_webhook(options: &Options) -> Result<Vec<Figure>> {
     let (nodes, idle) =
         ([("with a webhook", binary.clone()), ("without", binary)], webhook(receiver()?.0, "balance.low"));
     let tables = |(caller, callee), which| node::tables("bypass", caller, callee) + if which == 0 { &idle } else { "" };
-    let load = (options.rate_of(Benchmark::Webhook, 2.0 * CPS), 2 * options.seconds);
+    let load = (options.rate_of(Benchmark::Webhook, CPS), 2 * options.seconds);
     Ok(vec![side_by_side::compare(options, "with an idle webhook", nodes, tables, load, IDLE_WEBHOOK_LIMIT)?])
 }
 

@@ -13,6 +13,8 @@ use tests::{Cdr, Cluster, timing};
 const AUDIO_GAP_LIMITS_MS: (u64, u64) = (1_500, 3_000);
 /// New calls may fail for so long, in milliseconds.
 const MAX_OUTAGE_MS: u64 = 3_000;
+/// The longest stall of the load generator with which a run's times count.
+const MAX_GENERATOR_STALL_MS: u64 = 100;
 /// Of the calls that rang, so many in a hundred get their answer.
 const MIN_RESCUED_PERCENT: u64 = 95;
 
@@ -135,8 +137,8 @@ impl Verdict {
             gap.p99,
             gap.max
         ));
-        let stall_ms = heard.audio.as_ref().map_or(0, |audio| audio.own_pause_ms);
-        report(&format!("{:<27} the generator's own longest stall: {stall_ms} ms", ""));
+        let verdict = if self.has_valid_times() { "" } else { "; DISCARD the times of this run, which measure it" };
+        report(&format!("{:<27} the generator's own longest stall: {} ms{verdict}", "", self.generator_stall_ms()));
         report(&format!(
             "{:<27} {} requests of a former owner; {} went to another entrance; records: {} lost, {} doubled",
             "",
@@ -145,6 +147,15 @@ impl Verdict {
             self.lost(),
             self.doubled()
         ));
+    }
+
+    fn generator_stall_ms(&self) -> u64 {
+        self.heard.audio.as_ref().map_or(0, |audio| audio.own_pause_ms)
+    }
+
+    /// Whether the gaps are the cluster's. A generator that stalls misses audio, and answers re-INVITEs late.
+    fn has_valid_times(&self) -> bool {
+        self.generator_stall_ms() <= MAX_GENERATOR_STALL_MS
     }
 
     /// Checks the guarantees.
@@ -182,7 +193,7 @@ impl Verdict {
                 assert!(!known || led >= rerouted as f64, "{led} of {rerouted} were counted: {}", why());
             }
         }
-        if size.exact {
+        if size.exact && self.has_valid_times() {
             timing::target(self.dark_ms() <= MAX_OUTAGE_MS, &format!("new calls failed for {} ms", self.dark_ms()));
             let gap = heard.audio.as_ref().map(|audio| audio.moved_gap_ms).unwrap_or_default();
             let waits = matches!(fault, Fault::KillFollower | Fault::KillTwo);

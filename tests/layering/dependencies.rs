@@ -13,7 +13,7 @@ const SUBJECTS: &str =
 
 /// The crates of each layer, from the bottom. A crate may depend on its own layer and on lower ones.
 const LAYERS: [&str; 7] = [
-    "primitives memory-budget dtls transcoder prompts srtp stir placement proto sheets rules sip isup",
+    "primitives memory-budget raft-histogram dtls transcoder prompts srtp stir placement proto sheets rules sip isup",
     "schema importer access protection rating ledger sell-decks invoicing fraud cdr cdr-reports lookup routing trunk \
      registrar coordinator ownership call call-record mail-queue mailboxes messaging availability",
     "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \

@@ -1,15 +1,13 @@
 //! The servers outside the cluster: a CDR sink, a webhook and a mail server. Every node reaches them without delay.
 
 use cdr_sinks::{SinkConfig, SinkType};
+use net::http::pool::HttpRequest;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, DuplexStream};
-use ureq::http::{Request, Response};
-use ureq::middleware::MiddlewareNext;
-use ureq::{Body, SendBody};
 
 /// The name of the CDR sink.
 pub(crate) const SINK: &str = "billing";
@@ -39,7 +37,7 @@ pub(crate) fn received() -> MutexGuard<'static, Deliveries> {
 
 /// From now on, no HTTP or SMTP client of this process opens a socket.
 pub(crate) fn install() {
-    net::http::simulate(serve_http);
+    net::http::pool::simulate(serve_http);
     smtp::simulate(|| {
         let (client, server) = tokio::io::duplex(4096);
         tokio::spawn(serve_smtp(BufReader::new(server)));
@@ -60,21 +58,21 @@ pub(crate) fn tables() -> String {
     )
 }
 
-fn serve_http(request: Request<SendBody<'_>>, _: MiddlewareNext<'_>) -> Result<Response<Body>, ureq::Error> {
-    let ((head, body), mut received) = (request.into_parts(), received());
-    let respond = |status: u16| Ok(Response::builder().status(status).body(Body::builder().data(""))?);
+fn serve_http(request: &HttpRequest) -> u16 {
+    let mut received = received();
     received.requests += 1;
     if received.requests.is_multiple_of(REFUSE_ONE_IN) {
-        return respond(503);
+        return 503;
     }
-    if head.uri.path() == "/cdrs" {
-        let batch: Value = serde_json::from_str(&io::read_to_string(body.into_reader())?).expect("JSON");
+    if request.url.ends_with("/cdrs") {
+        let batch: Value = serde_json::from_slice(&request.body).expect("JSON");
         let rows = batch["cdrs"].as_array().expect("a list");
         received.cdrs.extend(rows.iter().map(|row| row["id"].as_str().expect("an ID").to_owned()));
     } else {
-        received.events.insert(head.headers["webhook-id"].to_str().expect("ASCII").to_owned());
+        let (_, id) = request.headers.iter().find(|(name, _)| *name == "webhook-id").expect("an ID");
+        received.events.insert(id.clone());
     }
-    respond(200)
+    200
 }
 
 async fn serve_smtp(mut stream: BufReader<DuplexStream>) -> io::Result<()> {

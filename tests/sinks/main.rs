@@ -1,5 +1,6 @@
 //! CDR sinks and stores against servers that the tests start. `make test-long SUITE=sinks` runs the ignored tests.
 
+mod call_cost;
 mod carrier;
 mod conformance;
 mod delivery;

@@ -3,6 +3,7 @@
 
 use crate::carrier::{self, section};
 use crate::receiver::Receiver;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use tests::cluster::{ALPHA, BETA, CARRIER_PORT, Member};
@@ -37,13 +38,25 @@ fn traffic(lab: &Lab, cluster: &Cluster<'_>, [caller, callee]: [u8; 2], options:
     Process::start(&mut command, lab.dir(), &format!("load-{caller}"))
 }
 
-/// Megabytes of anonymous memory, and open descriptors. The whole resident size would hide growth, because the kernel
-/// evicts unused pages of the executable meanwhile.
+/// Megabytes of anonymous memory outside the bounded buffers, and open descriptors. The whole resident size would hide
+/// growth, because the kernel evicts unused pages of the executable meanwhile.
 fn usage(member: &Member) -> [f64; 2] {
     let status = std::fs::read_to_string(format!("/proc/{}/status", member.process_id())).expect("it runs");
     let kilobytes = status.split_whitespace().skip_while(|word| *word != "RssAnon:").nth(1);
     let kilobytes: f64 = kilobytes.and_then(|word| word.parse().ok()).expect("Linux reports it");
-    [kilobytes * 1024.0 / 1e6, member.metric("process_open_fds", "")]
+    let buffered = unflushed_bytes(member) + member.metric("tandem_ladders_kept_bytes", "");
+    [(kilobytes * 1024.0 - buffered) / 1e6, member.metric("process_open_fds", "")]
+}
+
+/// The bytes in RocksDB's write buffers, of which the tables' takes hours to fill. The open write-ahead logs hold the
+/// same changes.
+fn unflushed_bytes(member: &Member) -> f64 {
+    let is_write_ahead_log = |path: &PathBuf| {
+        path.extension().is_some_and(|extension| extension == "log") && path.with_file_name("CURRENT").exists()
+    };
+    let descriptors = std::fs::read_dir(format!("/proc/{}/fd", member.process_id())).expect("it runs");
+    let logs = descriptors.flatten().filter_map(|entry| entry.path().read_link().ok()).filter(is_write_ahead_log);
+    logs.filter_map(|path| path.metadata().ok()).map(|file| file.len() as f64).sum()
 }
 
 /// Reduces the samples of one half of the run.
@@ -69,13 +82,12 @@ fn memory_and_descriptors_level_off() {
     let receiver = Receiver::start(&lab);
     receiver.discard();
     let mut topology = local_cluster::bundled::three_sites().expect("valid");
-    // A shorter run has smaller budgets, so that they too are full by half time.
-    let scaled = |default: u32| default * minutes.min(60) / 60;
+    // With the smallest budgets, the caches are full long before half time.
     for node in &mut topology.nodes {
-        *node = node.clone().with("node", "store_megabytes", scaled(160).max(16).into()).expect("a number");
+        *node = node.clone().with("node", "store_megabytes", 16.into()).expect("a number");
     }
     let mut cluster = Cluster::new(&lab, topology);
-    let more = format!("{}[ladder]\nmegabytes = {}\n", section(&receiver.config()), scaled(64));
+    let more = format!("{}[ladder]\nmegabytes = 4\n", section(&receiver.config()));
     cluster.members().iter().for_each(|member| member.configure(&more));
     for name in ["fra-1", "lon-1", "ams-1"] {
         // Partly used huge pages hide megabytes of growth, and add as much whenever khugepaged fills them up.

@@ -1,5 +1,7 @@
-//! The HTTP client of webhooks, lookups, CDR sinks, recordings, certificate downloads and the commands. It blocks.
+//! Outgoing HTTP. Requests that come with every call use the asynchronous [`pool`]. The client in this module blocks,
+//! and serves recordings, certificate downloads, sign-ins and the commands.
 
+pub mod pool;
 mod tls;
 
 use crate::certificates::trust::CaCertificates;
@@ -8,38 +10,23 @@ use percent_encoding::percent_decode_str;
 use std::sync::OnceLock;
 use std::time::Duration;
 use ureq::config::ConfigBuilder;
-use ureq::http::{Request, Response};
-use ureq::middleware::MiddlewareNext;
 use ureq::typestate::AgentScope;
 use ureq::unversioned::resolver::{DefaultResolver, Resolver};
 use ureq::unversioned::transport::{Connector as _, TcpConnector};
-use ureq::{Body, SendBody};
 
-/// A simulation's replacement for all HTTP servers.
-pub type SimulatedHttpServers = fn(Request<SendBody<'_>>, MiddlewareNext<'_>) -> Result<Response<Body>, ureq::Error>;
-
-static SIMULATED_HTTP_SERVERS: OnceLock<SimulatedHttpServers> = OnceLock::new();
-
-/// Passes the requests of all later clients to `servers`. Only the first call has an effect.
-pub fn simulate(servers: SimulatedHttpServers) {
-    let _ = SIMULATED_HTTP_SERVERS.set(servers);
-}
+const USER_AGENT: &str = concat!("Tandem/", env!("CARGO_PKG_VERSION"));
 
 /// Configures a [`client`]. A request may take `timeout`, including its response's body.
 ///
 /// The client follows no redirect and uses no proxy, because either would reach a server that the operator has not
 /// approved. Every status is returned as a response.
 pub fn config(timeout: Duration) -> ConfigBuilder<AgentScope> {
-    let config = ureq::Agent::config_builder()
+    ureq::Agent::config_builder()
         .http_status_as_error(false)
         .timeout_global(Some(timeout))
         .max_redirects(0)
         .proxy(None)
-        .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")));
-    match SIMULATED_HTTP_SERVERS.get() {
-        Some(servers) => config.middleware(*servers),
-        None => config,
-    }
+        .user_agent(USER_AGENT)
 }
 
 /// A client that trusts `ca`, or else the system's and the node's private CAs.
@@ -96,7 +83,12 @@ mod tests {
         let status = |pem: Option<String>| {
             let ca = pem.map(|pem| CaCertificates::from_pem(pem.as_bytes()).unwrap());
             let agent = client(config(Duration::from_secs(30)), ca.as_ref());
-            agent.get(&url).call().ok().map(|response| response.status().as_u16())
+            let blocking = agent.get(&url).call().ok().map(|response| response.status().as_u16());
+            let pool = pool::HttpPool::new(Duration::from_secs(30), ca);
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            let pooled = runtime.block_on(pool.send(pool::HttpRequest::get(&url))).ok();
+            assert_eq!(pooled.map(|response| response.status), blocking);
+            blocking
         };
         assert_eq!((status(None), status(Some(own.cert.pem()))), (None, Some(302)));
         crate::certificates::trust::add_private(vec![own.cert.der().clone()]);

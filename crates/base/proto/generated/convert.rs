@@ -33,7 +33,8 @@ macro_rules! convert {
 ($type:ty, CallId) => { $crate::convert_fields!($type, CallId, shard epoch call); };
 ($type:ty, NodeIncarnation) => { $crate::convert_fields!($type, NodeIncarnation, node incarnation); };
 ($type:ty, CallUpdates) => { $crate::convert_fields!($type, CallUpdates, owner updates); };
-($type:ty, CallUpdate) => { $crate::convert_fields!($type, CallUpdate, call checkpoint alive secondary acknowledged); };
+($type:ty, CallUpdate) => { $crate::convert_fields!($type, CallUpdate, call checkpoint alive secondary acknowledged compressed); };
+($type:ty, CompressedCheckpoint) => { $crate::convert_fields!($type, CompressedCheckpoint, number age_ms is_delta length checksum block); };
 ($type:ty, CallCheckpoint) => { $crate::convert_fields!($type, CallCheckpoint, number age_ms silent_ms state); };
 ($type:ty, SecondaryCheckpoint) => { $crate::convert_fields!($type, SecondaryCheckpoint, standby number age_ms state); };
 ($type:ty, FindCalls) => { $crate::convert_fields!($type, FindCalls, sender calls); };
@@ -80,13 +81,13 @@ macro_rules! convert {
 ($type:ty, UpdateMirrorRequest) => { $crate::convert_fields!($type, UpdateMirrorRequest, series after pieces keep_from); };
 ($type:ty, FilePiece) => { $crate::convert_fields!($type, FilePiece, id offset content is_last); };
 ($type:ty, UpdateMirrorReply) => { $crate::convert_fields!($type, UpdateMirrorReply, newest); };
-($type:ty, PollEventsRequest) => { $crate::convert_fields!($type, PollEventsRequest, heads skip wanted_until); };
+($type:ty, PollEventsRequest) => { $crate::convert_fields!($type, PollEventsRequest, heads skip wanted_until wait_ms accepts_selections); };
 ($type:ty, PollEventsReply) => { $crate::convert_fields!($type, PollEventsReply, origin runs more wanted_until delivered); };
 ($type:ty, ListDeliveriesRequest) => { $crate::convert_fields!($type, ListDeliveriesRequest, filter); };
 ($type:ty, ListDeliveriesReply) => { $crate::convert_fields!($type, ListDeliveriesReply, rows next); };
 ($type:ty, EventCursor) => { $crate::convert_fields!($type, EventCursor, sequences); };
 ($type:ty, EventRun) => { $crate::convert_fields!($type, EventRun, origin trimmed events); };
-($type:ty, Event) => { $crate::convert_fields!($type, Event, id kind subject timestamp data views); };
+($type:ty, Event) => { $crate::convert_fields!($type, Event, id kind subject timestamp data views selections); };
 ($type:ty, DeliveryFilter) => { $crate::convert_fields!($type, DeliveryFilter, webhook account failed after limit); };
 ($type:ty, Delivery) => { $crate::convert_fields!($type, Delivery, at webhook event event_type attempt status error duration_ms node); };
 ($type:ty, ReportActivityRequest) => { $crate::convert_fields!($type, ReportActivityRequest, node activity); };

@@ -540,7 +540,7 @@ pub struct CallUpdates {
 pub struct CallUpdate {
     #[prost(message, optional, tag = "1")]
     pub call: ::core::option::Option<CallId>,
-    #[prost(oneof = "call_update::Content", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "call_update::Content", tags = "2, 3, 4, 5, 6")]
     pub content: ::core::option::Option<call_update::Content>,
 }
 /// Nested message and enum types in `CallUpdate`.
@@ -557,7 +557,29 @@ pub mod call_update {
         /// The caller's ACK has arrived, which turns the previous checkpoint into the one with this number.
         #[prost(uint32, tag = "5")]
         Acknowledged(u32),
+        /// Only to a standby. Since protocol 27.
+        #[prost(message, tag = "6")]
+        Compressed(super::CompressedCheckpoint),
     }
+}
+/// A CallCheckpoint whose state is an LZ4 block.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompressedCheckpoint {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    #[prost(uint32, tag = "2")]
+    pub age_ms: u32,
+    /// Whether the block's dictionary is the call's last state that the standby has confirmed.
+    #[prost(bool, tag = "3")]
+    pub is_delta: bool,
+    /// The length of the state in bytes.
+    #[prost(uint32, tag = "4")]
+    pub length: u32,
+    /// The CRC-32 of the state. A standby that gets another refuses the update.
+    #[prost(fixed32, tag = "5")]
+    pub checksum: u32,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub block: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CallCheckpoint {
@@ -1249,6 +1271,12 @@ pub struct PollEventsRequest {
     /// Until when an event stream may resume, and so events must be recorded, in milliseconds since 1970.
     #[prost(uint64, tag = "3")]
     pub wanted_until: u64,
+    /// How long the node may hold the request while it has nothing new. Since protocol 27.
+    #[prost(uint32, tag = "4")]
+    pub wait_ms: u32,
+    /// Whether the requester understands `Event.selections`. Since protocol 27.
+    #[prost(bool, tag = "5")]
+    pub accepts_selections: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PollEventsReply {
@@ -1327,6 +1355,13 @@ pub struct Event {
     pub views: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
+    >,
+    /// The same for accounts that receive some of the members of the object `data`. Bit N stands for the member that is
+    /// number N in the order of their names, counted from 0. Since protocol 27.
+    #[prost(btree_map = "string, uint64", tag = "7")]
+    pub selections: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
     >,
 }
 /// Which delivery attempts to list.

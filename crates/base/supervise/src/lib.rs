@@ -24,7 +24,7 @@ mod workers;
 
 pub use actor_handle::ActorHandle;
 pub use backlog::PanicSafeBatch;
-pub use now::{now, see_clocks_through, until_tick};
+pub use now::{BATCH_TICK, now, see_clocks_through, until_tick};
 pub use service::{InterruptibleSleeper, ServiceSpec, ServiceStateGuard, ShutdownSignal};
 pub use slots::{AccountConcurrencyLimiter, ConcurrencyPermit};
 pub use spawn::spawn;

@@ -30,6 +30,10 @@ pub fn now() -> Now {
     SIMULATED_CLOCK_TRANSFORM.get().map_or(now, |view| view(now))
 }
 
+/// The period of the work that no SIP message waits for: syncing CDRs, replicating them and checkpoints, and collecting
+/// events. All of it [starts together](until_tick), and so shares its wake-ups and TCP segments.
+pub const BATCH_TICK: Duration = Duration::from_millis(50);
+
 /// The time until the next multiple of `period` on the monotonic clock. Periodic tasks that sleep for this long wake up
 /// together, and a wake-up costs more than most of them do.
 #[must_use]

@@ -7,6 +7,7 @@ use super::log;
 use super::op::KeyValueOp;
 use bytes::Bytes;
 use primitives::clock::Instant;
+use rustc_hash::FxHashSet;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -135,7 +136,7 @@ impl ReplicationBacklog {
             changes.extend(log::changes(&entry.entry).into_iter().filter(KeyValueOp::is_of_rows));
             (bytes, count) = (bytes + entry.entry.len(), count + 1);
         }
-        (changes, count, bytes >= limit && count < self.entries.len())
+        (without_overwritten(changes), count, bytes >= limit && count < self.entries.len())
     }
 
     /// Drops the oldest `count` entries, which the replica has confirmed.
@@ -189,6 +190,22 @@ impl ReplicationBacklog {
         let oldest = rows.peek().map_or(Duration::ZERO, |(_, at)| now.since(*at));
         (rows.map(|(count, _)| count).sum(), oldest)
     }
+}
+
+/// Drops each value that a later change replaces or deletes. The holder applies a batch atomically.
+fn without_overwritten(mut changes: Vec<KeyValueOp>) -> Vec<KeyValueOp> {
+    let mut written_later = FxHashSet::default();
+    changes.reverse();
+    changes.retain(|change| match change {
+        KeyValueOp::Put(key, _) => written_later.insert(key.clone()),
+        KeyValueOp::Delete(key) => {
+            written_later.insert(key.clone());
+            true
+        }
+        KeyValueOp::DeleteRange(..) => true,
+    });
+    changes.reverse();
+    changes
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! The consumer of the CDR log from which events are derived. It gets each finished row at least once, in write
 //! order, as the columns of the CSV files.
 
-use crate::csv_file;
+use crate::csv_file::CsvRowBuffers;
 use crate::error::Error;
 use crate::finished_row::{FinishedRow, OriginNode};
 use crate::outbox::Outbox;
 use crate::outbox::reader::ReaderCursor;
-use crate::read::RowByColumnName;
 use call_record::CdrRow;
+use cdr::Cdr;
 use std::sync::Arc;
 
 /// A consumer's position in the CDR log. While the consumer is open, the log keeps the rows that it has not committed,
@@ -51,26 +51,33 @@ impl EventConsumer {
     }
 
     /// Returns up to `limit` CDR rows after the last [`EventConsumer::advance`]. Only rows that can no longer be
-    /// withdrawn are returned. Blocks on the disk.
+    /// withdrawn are returned. Blocks on the disk if the consumer is behind.
     ///
     /// # Errors
     /// [`Error::Storage`].
-    pub fn read(&mut self, limit: usize) -> Result<Vec<RowByColumnName>, Error> {
+    pub fn read(&mut self, limit: usize) -> Result<Vec<Cdr>, Error> {
         let next_row = self.outbox.next_row();
         let Some(mut reader) = self.position.clone().filter(|reader| reader.next() < next_row) else {
             return Ok(Vec::new());
         };
-        let (own, mut rows) = (self.own(), Vec::new());
-        self.outbox.read(&mut reader, self.outbox.visible(true)?, |_, value| {
+        let (own, mut buffers) = (self.own(), CsvRowBuffers::default());
+        let mut rows = Vec::new();
+        self.outbox.read(&mut reader, self.outbox.committed(), |row| {
             let has_room = rows.len() < limit;
             if has_room {
-                // The CSV export reports an unreadable row and sets it aside.
-                rows.extend(FinishedRow::read(value).ok().map(|row| csv_file::columns(&own, &row)));
+                rows.extend(row.columns(&own, &mut buffers));
             }
             has_room
         })?;
         self.ahead = Some(reader);
         Ok(rows)
+    }
+
+    /// Whether the consumer is open, and the log has rows that it has not committed.
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        let state = self.outbox.state();
+        state.event_cursor().is_some_and(|cursor| cursor < state.log.next_row())
     }
 
     /// Moves past the rows of the last [`EventConsumer::read`]. Returns the new position, unless it is committed
@@ -94,8 +101,8 @@ impl EventConsumer {
 
     /// The CSV columns for a CDR row of this node that is not stored in the log.
     #[must_use]
-    pub fn columns(&self, row: CdrRow) -> RowByColumnName {
-        csv_file::columns(&self.own(), &FinishedRow::own(row))
+    pub fn columns(&self, row: CdrRow) -> Cdr {
+        CsvRowBuffers::default().cdr(&self.own(), &FinishedRow::own(row))
     }
 
     fn own(&self) -> OriginNode {

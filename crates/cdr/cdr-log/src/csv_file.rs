@@ -90,13 +90,6 @@ fn fill<'a>(path: &Path, own: &OriginNode, rows: impl Iterator<Item = &'a Finish
     buffer.get_ref().sync_all()
 }
 
-/// A row's values by column name, as a file would have them.
-pub(super) fn columns(own: &OriginNode, row: &FinishedRow) -> BTreeMap<String, String> {
-    let mut line = CsvRowBuffers::default();
-    let values = line.of(own, row).iter().map(|value| String::from_utf8_lossy(value).into_owned());
-    COLUMNS.into_iter().map(str::to_owned).zip(values).collect()
-}
-
 /// Buffers for formatting a row, reused between rows.
 #[derive(Default)]
 pub(super) struct CsvRowBuffers {

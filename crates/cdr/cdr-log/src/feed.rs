@@ -3,7 +3,7 @@
 
 use crate::csv_file::CsvRowBuffers;
 use crate::error::Error;
-use crate::finished_row::{FinishedRow, OriginNode};
+use crate::finished_row::OriginNode;
 use crate::outbox::Outbox;
 use crate::outbox::reader::ReaderCursor;
 use crate::rejected::RejectedRowsFile;
@@ -135,11 +135,10 @@ impl SinkBatch {
         let own = OriginNode { node: (*outbox.options.node).into(), site: (*outbox.options.site).into() };
         let (bound, mut line) = (outbox.visible(true)?, CsvRowBuffers::default());
         let (mut rows, mut has_more) = (Vec::new(), false);
-        outbox.read(&mut reader, bound, |_, value| {
+        outbox.read(&mut reader, bound, |row| {
             has_more = rows.len() >= most_rows;
             if !has_more {
-                // The CSV export reports an unreadable row and sets it aside.
-                rows.extend(FinishedRow::read(value).ok().map(|found| line.cdr(&own, &found)));
+                rows.extend(row.columns(&own, &mut line));
             }
             !has_more
         })?;

@@ -27,6 +27,7 @@ mod other_charges;
 mod outbox;
 mod posting;
 pub mod read;
+mod recent_rows;
 mod rejected;
 mod removed_nodes;
 mod replica_restore;
@@ -64,7 +65,7 @@ use supervise::ActorHandle;
 
 /// The interval at which the CDR log is synced to disk. Entries written since the last sync are lost in a power
 /// failure.
-const DISK_SYNC_INTERVAL: Duration = Duration::from_millis(50);
+const DISK_SYNC_INTERVAL: Duration = supervise::BATCH_TICK;
 /// The default CSV export interval; `node.toml` can override it.
 pub const DEFAULT_EXPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How long CSV export pauses when this node is about to be removed.
@@ -546,7 +547,7 @@ impl Actor for CdrActor {
                     if !has_pending_rows {
                         outbox.await_unsynced(DISK_SYNC_INTERVAL).await;
                     }
-                    tokio::time::sleep(DISK_SYNC_INTERVAL).await;
+                    tokio::time::sleep(supervise::until_tick(DISK_SYNC_INTERVAL)).await;
                     let _ = myself.send_message(CdrActorMessage::Sync);
                 });
                 state.next_sync.try_join_next();

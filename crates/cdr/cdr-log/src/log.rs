@@ -1,8 +1,8 @@
 //! The append-only CDR log, in segments. Appending only queues an entry in memory. It survives a process crash once
 //! written (`outbox/writer.rs`), and a machine crash once synced.
 //!
-//! Changes are applied to an in-memory table, except for finished rows, which readers fetch from the segments, each
-//! with its own cursor (`outbox/reader.rs`). The table is rewritten after the start of each segment, so older segments
+//! Changes are applied to an in-memory table, except for finished rows, which readers fetch with their own cursors
+//! (`outbox/reader.rs`). The table is rewritten after the start of each segment, so older segments
 //! can be deleted once all readers have passed them.
 //!
 //! Unsynced entries are also kept in memory, and each new segment starts with them. A failed write or sync therefore
@@ -17,6 +17,7 @@
 use super::folder::{SegmentDir, SegmentFile};
 use super::op::{KeyValueBatch, KeyValueOp, file_key, file_number, row_number};
 use crate::error::{Error, failed};
+use crate::recent_rows::{LoggedRow, RecentRows};
 use bytes::Bytes;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -83,6 +84,9 @@ pub(crate) struct Log {
     recent_bytes: usize,
     /// The number of the next finished row.
     next_row: u64,
+    pub(crate) recent_rows: RecentRows,
+    /// For each unsynced entry that adds finished rows, its number and that of its first row.
+    unsynced_rows: VecDeque<(u64, u64)>,
     /// The numbers of the finished CDR rows that were deleted again before any reader consumed them. Readers skip them.
     withdrawn: BTreeSet<u64>,
     /// The key from which the log's in-memory table still has to be rewritten into the active segment.
@@ -161,6 +165,7 @@ impl Log {
             }
         }
         log.forget_withdrawn();
+        log.recent_rows = RecentRows::starting_at(log.next_row);
         Ok(log)
     }
 
@@ -191,6 +196,9 @@ impl Log {
     ) -> Result<(), Error> {
         let entry = self.queue(&batch.0)?;
         note(&entry, &batch.0);
+        if let Some((first_row, _)) = batch.0.iter().find_map(KeyValueOp::finished) {
+            self.unsynced_rows.push_back((self.next - 1, first_row));
+        }
         batch.0.into_iter().for_each(|op| self.apply(op));
         Ok(())
     }
@@ -243,7 +251,10 @@ impl Log {
         let size = |key: &[u8], value: &[u8]| (ENTRY_HEADER_BYTES + key.len() + value.len()) as u64;
         match op {
             KeyValueOp::Put(key, value) => match row_number(&key) {
-                Some(row) => self.next_row = self.next_row.max(row + 1),
+                Some(row) => {
+                    self.recent_rows.push(LoggedRow::new(row, value), self.next_row);
+                    self.next_row = self.next_row.max(row + 1);
+                }
                 None => {
                     self.table_bytes += size(&key, &value);
                     if key.starts_with(b"c") {
@@ -312,6 +323,17 @@ impl Log {
         self.synced
     }
 
+    /// The finished rows below this number are synced.
+    pub(crate) fn synced_rows(&self) -> u64 {
+        self.unsynced_rows.front().map_or(self.next_row, |(_, first_row)| *first_row)
+    }
+
+    /// Frees the finished rows in memory that their readers have consumed.
+    pub(crate) fn release_recent_rows(&mut self) {
+        let cursors = self.table.range::<[u8], _>((Bound::Included(&b"c"[..]), Bound::Excluded(&b"d"[..])));
+        self.recent_rows.release(cursors.map(|(_, cursor)| number_of(cursor)));
+    }
+
     /// Marks the entries below `next` as synced.
     pub(crate) fn note_synced(&mut self, next: u64) {
         while self.synced < next
@@ -320,6 +342,7 @@ impl Log {
             self.synced += 1;
             self.recent_bytes -= entry.len();
         }
+        while self.unsynced_rows.pop_front_if(|(entry, _)| *entry < self.synced).is_some() {}
         if !self.is_behind() && self.recent_bytes <= BACKPRESSURE_BYTES && self.refuses.swap(false, Ordering::AcqRel) {
             tracing::info!("cdr: storage has recovered; this process lost no CDRs");
         }

@@ -287,7 +287,9 @@ impl Outbox {
     /// Closes a call's deferred final row; see [`crate::Handle::finalise`].
     pub(crate) fn finalise(&self, call: CallId) -> Result<(), Error> {
         let mut state = self.state();
-        state.deferred.remove(&call).map_or(Ok(()), |row| state.close(&row))
+        let Some(row) = state.deferred.remove(&call) else { return Ok(()) };
+        // The log has the row as an open one, which the next process would close in the same way.
+        state.without_waking_writer(|state| state.close(&row))
     }
 
     pub(crate) fn put_closed(&self, row: &CdrRow) -> Result<(), Error> {
@@ -371,9 +373,14 @@ impl OutboxState {
         }
         self.written.sync.notify_one();
         self.written.replication.notify_one();
-        self.log.append(batch, |entry, changes| self.lag.note(entry, changes))?;
+        self.write_before_sync(batch)?;
         self.start_writing();
         Ok(())
+    }
+
+    /// As [`Self::write`], for a caller that [syncs](Outbox::force) next, and so needs to wake no other task or thread.
+    fn write_before_sync(&mut self, batch: KeyValueBatch) -> Result<(), Error> {
+        self.log.append(batch, |entry, changes| self.lag.note(entry, changes))
     }
 
     /// Starts rebuilding the replica from the current rows and all later changes.

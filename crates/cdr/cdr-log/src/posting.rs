@@ -245,9 +245,9 @@ impl PostingProgress {
         // The history gets a log's rows in order, so a restore has charged the first ones.
         let skipped = apart(Arc::clone(outbox), move |outbox| {
             let mut reader = ReaderCursor::at(first);
-            outbox.read(&mut reader, end, |_, value| {
-                FinishedRow::read(value).ok().is_none_or(|found| {
-                    found.is_booked || is_restored(&until, &outbox.options.node, &found) == Some(true)
+            outbox.read(&mut reader, end, |row| {
+                row.decode().ok().is_none_or(|found| {
+                    found.is_booked || is_restored(&until, &outbox.options.node, found) == Some(true)
                 })
             })?;
             if reader.next() > first {

@@ -23,8 +23,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long CDR changes are collected into one batch for the replica: about the same as the disk sync interval.
-const REPLICATION_BATCH_DELAY: Duration = Duration::from_millis(50);
+/// How long CDR changes are collected into one batch for the replica.
+const REPLICATION_BATCH_DELAY: Duration = supervise::BATCH_TICK;
 /// How often the other nodes are checked while the replica is up to date.
 const REPLICATION_IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The size limit of a batch of CDR changes in bytes, well below the inter-node message limit.
@@ -156,7 +156,7 @@ impl Actor for Replicator {
     ) -> Result<(), ActorProcessingErr> {
         state.look().await;
         state.await_changes().await;
-        tokio::time::sleep(REPLICATION_BATCH_DELAY).await;
+        tokio::time::sleep(supervise::until_tick(REPLICATION_BATCH_DELAY)).await;
         let _ = myself.send_message(ReplicatorTick);
         Ok(())
     }
@@ -415,7 +415,7 @@ impl Outbox {
             open.map(|(key, value)| take(key, value)).any(|fits| !fits)
         };
         if !has_more {
-            self.read(&mut rest.finished, u64::MAX, |number, value| take(&row_key(number), value))?;
+            self.read(&mut rest.finished, u64::MAX, |row| take(&row_key(row.number), &row.bytes))?;
         }
         if next.is_none() {
             let state = self.state();

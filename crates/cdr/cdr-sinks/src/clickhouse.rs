@@ -14,7 +14,6 @@ use net::certificates::trust::CaCertificates;
 use primitives::secret::hex;
 use serde_json::Value;
 use std::collections::HashSet;
-use std::io::{BufRead as _, BufReader};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -73,16 +72,15 @@ impl ClickHouse {
 
     /// Runs a statement, and passes each result row to `on_row`.
     fn run(&self, statement: &[u8], on_row: RowCallback<'_>) -> Result<(), Error> {
-        let response = self.web.post(&self.target, &[], statement)?;
-        if response.status != 200 {
+        let response = self.web.post(&self.target, Vec::new(), statement.to_vec())?;
+        if response.status() != 200 {
             return Err(refusal(response));
         }
-        for line in BufReader::new(response.body).lines() {
+        response.read_lines(|line| {
             let mut values = Vec::new();
-            flatten(serde_json::from_str(&line.map_err(unavailable)?).map_err(unavailable)?, &mut values);
-            on_row(values)?;
-        }
-        Ok(())
+            flatten(serde_json::from_slice(line).map_err(unavailable)?, &mut values);
+            on_row(values)
+        })
     }
 
     fn execute(&self, statement: impl AsRef<[u8]>) -> Result<(), Error> {
@@ -310,7 +308,7 @@ fn flatten(value: Value, values: &mut Vec<String>) {
 
 /// Classifies an error response, whose body contains `Code: 27. DB::Exception: ...`.
 fn refusal(response: HttpResponse) -> Error {
-    let status = response.status;
+    let status = response.status();
     let reason = response.excerpt();
     let code = reason.split_once("Code: ").and_then(|(_, rest)| rest.split('.').next()?.parse().ok());
     let is_of_row = code.is_some_and(|code| CLICKHOUSE_ROW_ERROR_CODES.contains(&code));

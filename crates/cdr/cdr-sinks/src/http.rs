@@ -38,8 +38,8 @@ impl Destination for HttpSink {
         let message = events::SubscriberMessage { id, kind, body: String::from_utf8(body).map_err(unavailable)? };
         let mut headers = events::signed_headers(self.secret.key(), &message, supervise::now().wall.0 / 1_000);
         headers.push(("content-type", "application/json".to_owned()));
-        let response = self.web.post(&self.web.target, &headers, message.body.as_bytes())?;
-        let status = response.status;
+        let response = self.web.post(&self.web.target, headers, message.body.into_bytes())?;
+        let status = response.status();
         let reason = format!("HTTP status {status}: {}", response.excerpt());
         match status {
             200..300 => Ok(()),

@@ -397,6 +397,33 @@ pub mod parcel_reply {
         Answer(super::Answer),
     }
 }
+/// A call of a unary method that travels with the parcels, because it is made for every batch of calls.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamedRpc {
+    /// The method, such as `/tandem.v1.Events/PollEvents`.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// The encoded request.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub request: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamedRpcReply {
+    #[prost(oneof = "streamed_rpc_reply::Result", tags = "1, 2")]
+    pub result: ::core::option::Option<streamed_rpc_reply::Result>,
+}
+/// Nested message and enum types in `StreamedRpcReply`.
+pub mod streamed_rpc_reply {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Result {
+        /// The encoded reply as an LZ4 block, after its length in four little-endian bytes.
+        #[prost(bytes, tag = "1")]
+        CompressedReply(::prost::bytes::Bytes),
+        /// Why the node has rejected the request.
+        #[prost(string, tag = "2")]
+        Rejection(::prost::alloc::string::String),
+    }
+}
 /// No answer is expected.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Tell {
@@ -556,6 +583,8 @@ pub enum MessageKind {
     Subscriptions = 230,
     /// `VisitMessage`. Reports, verdicts and audio of queues and conference rooms. Since protocol 20.
     Visit = 240,
+    /// `StreamedRpc`, which is answered by `StreamedRpcReply`. Since protocol 27.
+    Rpc = 250,
 }
 impl MessageKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -581,6 +610,7 @@ impl MessageKind {
             Self::Bridge => "MESSAGE_KIND_BRIDGE",
             Self::Subscriptions => "MESSAGE_KIND_SUBSCRIPTIONS",
             Self::Visit => "MESSAGE_KIND_VISIT",
+            Self::Rpc => "MESSAGE_KIND_RPC",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -603,6 +633,7 @@ impl MessageKind {
             "MESSAGE_KIND_BRIDGE" => Some(Self::Bridge),
             "MESSAGE_KIND_SUBSCRIPTIONS" => Some(Self::Subscriptions),
             "MESSAGE_KIND_VISIT" => Some(Self::Visit),
+            "MESSAGE_KIND_RPC" => Some(Self::Rpc),
             _ => None,
         }
     }

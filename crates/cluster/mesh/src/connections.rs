@@ -22,7 +22,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint, Uri};
 
@@ -40,10 +40,15 @@ pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 /// in one frame of this size. A heartbeat waits for at most one frame of another stream, which takes five milliseconds
 /// at 100 Mbit/s.
 pub(crate) const HTTP2_FRAME_BYTES: u32 = 64 << 10;
+/// The first protocol version that accepts a connection for [`TrafficClass::Calls`]. Older nodes get the parcels on the
+/// urgent one.
+pub(crate) const CALLS_CONNECTION_MIN_PROTOCOL: u32 = 27;
+/// The byte with which that connection starts, before TLS or HTTP/2. Neither of them starts with it.
+pub(crate) const CALLS_CONNECTION_MARKER: u8 = b'C';
 /// The most requests queued per connection.
 const MAX_QUEUED_REQUESTS: usize = 256;
 /// The most connections: to the members, and to a few nodes contacted for joining.
-const MAX_OUTBOUND_CONNECTIONS: usize = 1024;
+const MAX_OUTBOUND_CONNECTIONS: usize = 5 * placement::MAX_MEMBERS;
 
 /// This node's identity in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -61,8 +66,11 @@ pub(crate) type GrpcClient = MeshClient<Channel>;
 /// buffer and wait for each other's retransmissions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum TrafficClass {
-    /// Everything that calls or failure detection wait for.
+    /// Heartbeats, leases, Raft and short queries.
     Urgent,
+    /// The stream of parcels, which carries the calls' traffic. Both ends of the connection run on the runtime that
+    /// handles calls, so that a round trip wakes no other thread.
+    Calls,
     /// Stored data: Raft snapshots, recordings, the CDR history and events.
     Bulk,
     /// Imports and other large Raft entries, opened on first use. Urgent entries follow them in the log, so they must
@@ -244,7 +252,13 @@ impl Connections {
 
     /// Makes the next bulk transfer to a node use a new connection. Transfers in progress continue on the old one.
     pub(crate) fn reset_bulk(&self, node: NodeId) {
-        self.connections.lock().retain(|(to, _, traffic), _| *to != node || *traffic == TrafficClass::Urgent);
+        let is_bulk = |traffic| matches!(traffic, TrafficClass::Bulk | TrafficClass::LargeEntries);
+        self.connections.lock().retain(|(to, _, traffic), _| *to != node || !is_bulk(*traffic));
+    }
+
+    /// Makes the next stream of parcels to a node use a new connection.
+    pub(crate) fn reset_calls(&self, node: NodeId) {
+        self.connections.lock().retain(|(to, _, traffic), _| *to != node || *traffic != TrafficClass::Calls);
     }
 
     /// Makes all further requests to a node use new connections.
@@ -257,7 +271,8 @@ impl Connections {
         Arc::clone(self.meters.lock().entry(node).or_default())
     }
 
-    /// The connection to a node, at its known address or else at the given one.
+    /// The connection to a node, at its known address or else at the given one. One for [`TrafficClass::Calls`] runs on
+    /// the caller's runtime.
     pub(crate) fn to(&self, node: NodeId, address: &str, traffic: TrafficClass) -> Result<OutboundConnection, Error> {
         let known = self.known.load();
         let known = known.get(&node);
@@ -273,7 +288,7 @@ impl Connections {
             connections.clear();
         }
         let meter = if traffic == TrafficClass::Urgent { Some(self.meter(node)) } else { None };
-        let connection = self.dial_metered(address, expected, meter).map_err(|_| Error::Unreachable(node))?;
+        let connection = self.dial_for(traffic, address, expected, meter).map_err(|_| Error::Unreachable(node))?;
         connections.insert(key, connection.clone());
         Ok(connection)
     }
@@ -281,11 +296,12 @@ impl Connections {
     /// Creates an unshared connection to an address. Without `expected`, any node is accepted. Fails if the address is
     /// invalid.
     pub(crate) fn dial(&self, address: &str, expected: Option<String>) -> Result<OutboundConnection, String> {
-        self.dial_metered(address, expected, None)
+        self.dial_for(TrafficClass::Urgent, address, expected, None)
     }
 
-    fn dial_metered(
+    fn dial_for(
         &self,
+        traffic: TrafficClass,
         address: &str,
         expected: Option<String>,
         meter: Option<Arc<LinkMeter>>,
@@ -306,17 +322,21 @@ impl Connections {
             let to: Arc<str> = Arc::clone(&to);
             let meter = meter.clone();
             async move {
-                let stream = match meter {
+                let mut stream = match meter {
                     Some(meter) => net.connect_metered(&to, meter).await?,
                     None => net.connect(&to).await?,
                 };
+                if traffic == TrafficClass::Calls {
+                    stream.write_u8(CALLS_CONNECTION_MARKER).await?;
+                }
                 let Some((tls, wanted)) = secured else { return Ok::<_, io::Error>(TokioIo::new(stream)) };
                 let stream = tls.now().connector.connect(wanted, stream).await.map_err(|error| seen.note(error))?;
                 Ok(TokioIo::new(Box::new(CertErrorRecordingStream { stream, seen }) as Box<dyn IoStream>))
             }
         });
         // The connection's tasks run where the channel is created, whichever task needs it first.
-        let _entered = self.runtime.as_ref().map(tokio::runtime::Handle::enter);
+        let runtime = if traffic == TrafficClass::Calls { None } else { self.runtime.as_ref() };
+        let _entered = runtime.map(tokio::runtime::Handle::enter);
         let channel = Endpoint::from(uri)
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)

@@ -9,14 +9,15 @@ use crate::proto::join_reply::Answer;
 use crate::routes::PeerRoute;
 use crate::status::PublishedStatus;
 use crate::transit::TransitTimeEstimator;
-use crate::{Error, NodeMessageHandler, Options};
+use crate::{Error, NodeMessageHandler, Options, RpcResult};
+use ::proto::GrpcMethod;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use placement::NodeId;
 use primitives::clock::Instant;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use tokio::sync::{Mutex, mpsc, watch};
+use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
 /// The capacity of the control loop's event queue. About ten events arrive per node per second.
 const EVENT_QUEUE_CAPACITY: usize = 4096;
@@ -87,6 +88,20 @@ impl SharedState {
             events,
             events_in: Mutex::new(events_in),
         }
+    }
+
+    /// The runtime that handles calls.
+    pub(crate) fn calls_runtime(&self) -> tokio::runtime::Handle {
+        self.receiver_runtime.clone().unwrap_or_else(tokio::runtime::Handle::current)
+    }
+
+    /// Passes a request to this node's receiver at once, and returns its pending result. The receiver's tasks stay off
+    /// the mesh's runtime.
+    pub(crate) fn deliver_rpc(&self, method: GrpcMethod, request: Bytes) -> impl Future<Output = RpcResult> + use<> {
+        let (reply, result) = oneshot::channel();
+        let _entered = self.receiver_runtime.as_ref().map(tokio::runtime::Handle::enter);
+        self.receiver.call(method, request, reply);
+        async { result.await.unwrap_or_else(|_| Err("is not accepting queries yet".to_owned())) }
     }
 
     pub(crate) fn now(&self) -> Instant {

@@ -28,6 +28,7 @@ pub(crate) fn receive(
     }
     match next_hop(core, peer, envelope) {
         Ok(ForwardingDecision::Deliver { from }) => match MessageKind::from_code(kind) {
+            Some(MessageKind::Rpc) => crate::streamed_rpc::serve(core, body, reply),
             Some(kind) => core.receiver.receive(from, NodeMessage { kind, body }, reply),
             None => count_refused("unknown_kind"),
         },

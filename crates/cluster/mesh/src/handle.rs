@@ -7,7 +7,7 @@ use crate::proto::Forwarding;
 use crate::queue::{self, MESSAGE_QUEUE_LIMIT};
 use crate::routes::PeerRoute;
 use crate::status::Peer;
-use crate::{Error, NodeMessage, ReplySender, RpcResult, rpc};
+use crate::{Error, NodeMessage, ReplySender, RpcResult, rpc, streamed_rpc};
 use ::proto::GrpcMethod;
 use bytes::Bytes;
 use placement::{Cluster, NodeId};
@@ -197,11 +197,39 @@ impl Handle {
         timeout: Duration,
     ) -> Result<RpcResult, Error> {
         if to == self.me() {
-            let result = tokio::time::timeout(timeout, rpc::deliver(&self.core, method, request)).await;
+            let result = tokio::time::timeout(timeout, self.core.deliver_rpc(method, request)).await;
             return result.map_err(|_| Error::TimedOut(to));
         }
         let (link, envelope) = self.route(to, timeout)?;
         rpc::send(&self.core, &link, envelope, (method, request), timeout)?.await
+    }
+
+    /// Like [`Handle::call`], but in the stream that carries the calls' messages, if the node accepts that. It is for
+    /// frequent requests and replies of at most a few tens of kilobytes.
+    ///
+    /// # Errors
+    /// As [`Handle::ask`].
+    pub async fn call_on_stream(
+        &self,
+        to: NodeId,
+        method: GrpcMethod,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<RpcResult, Error> {
+        if to == self.me() || self.protocol_of(to) < rpc::STREAMED_RPC_MIN_PROTOCOL {
+            return self.call(to, method, request, timeout).await;
+        }
+        let answer = self.ask(to, streamed_rpc::encode_request(method, request), timeout).await?;
+        streamed_rpc::decode_reply(answer).ok_or(Error::Refused(to))
+    }
+
+    /// The protocol version of another node: that of the direct link, or else the one that it has recorded.
+    #[must_use]
+    pub fn protocol_of(&self, node: NodeId) -> u32 {
+        match self.core.link(node).map(|link| link.protocol()) {
+            Some(0) | None => self.cluster().member(node).map_or(0, |member| member.protocol),
+            Some(protocol) => protocol,
+        }
     }
 
     /// A counter that increases with every change of members, shards, liveness, the lease or the shards that this node

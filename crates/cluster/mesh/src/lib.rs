@@ -47,6 +47,7 @@ mod server;
 #[cfg(test)]
 mod simulation;
 mod status;
+mod streamed_rpc;
 #[cfg(test)]
 mod testing;
 pub mod timing;

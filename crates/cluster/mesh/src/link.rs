@@ -29,12 +29,12 @@ pub(crate) struct PeerLink {
     bulk_rpcs: Arc<Semaphore>,
 }
 
-/// One set of open streams.
+/// The link while its control stream is open.
 #[derive(Debug)]
 pub(crate) struct LinkSession {
     control: StreamQueueSender<ControlRequest>,
-    messages: StreamQueueSender<ParcelRequest>,
-    asks: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
+    /// `None` while it is being reopened.
+    parcels: ArcSwapOption<ParcelStream>,
     /// Notified when the other node stops reading the link's streams.
     pub(crate) stuck: Notify,
     /// The negotiated protocol version.
@@ -42,12 +42,26 @@ pub(crate) struct LinkSession {
 }
 
 impl LinkSession {
-    pub(crate) fn new(
-        control: StreamQueueSender<ControlRequest>,
-        messages: StreamQueueSender<ParcelRequest>,
-        protocol: u32,
-    ) -> Self {
-        Self { control, messages, asks: Mutex::default(), stuck: Notify::new(), protocol }
+    pub(crate) fn new(control: StreamQueueSender<ControlRequest>, protocol: u32) -> Self {
+        Self { control, parcels: ArcSwapOption::empty(), stuck: Notify::new(), protocol }
+    }
+
+    /// Sends parcels on this stream from now on, or on none.
+    pub(crate) fn set_parcel_stream(&self, stream: Option<Arc<ParcelStream>>) {
+        self.parcels.store(stream);
+    }
+}
+
+/// An open stream of parcels, with the requests that await a response on it.
+#[derive(Debug)]
+pub(crate) struct ParcelStream {
+    queue: StreamQueueSender<ParcelRequest>,
+    asks: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
+}
+
+impl ParcelStream {
+    pub(crate) fn new(queue: StreamQueueSender<ParcelRequest>) -> Self {
+        Self { queue, asks: Mutex::default() }
     }
 
     /// Delivers a response to its requester, which may have timed out.
@@ -68,7 +82,7 @@ impl PeerLink {
     /// Counts an RPC as pending until the permit is dropped.
     pub(crate) fn reserve_rpc(&self, traffic: TrafficClass) -> Result<OwnedSemaphorePermit, Error> {
         let (permits, queue) = match traffic {
-            TrafficClass::Urgent => (&self.urgent_rpcs, "mesh_asks"),
+            TrafficClass::Urgent | TrafficClass::Calls => (&self.urgent_rpcs, "mesh_asks"),
             TrafficClass::Bulk | TrafficClass::LargeEntries => (&self.bulk_rpcs, "mesh_bulk"),
         };
         Arc::clone(permits).try_acquire_owned().map_err(|_| {
@@ -102,17 +116,16 @@ impl PeerLink {
 
     /// Sends a one-way message, or drops it.
     pub(crate) fn cast(&self, envelope: MessageRouting, kind: u32, body: Bytes) -> Result<(), Error> {
-        let session = self.session.load_full().ok_or(Error::Unreachable(self.node))?;
-        self.push(&session, envelope, parcel_request::Frame::Tell(Tell { kind, body }))
+        self.push(&*self.parcel_stream()?, envelope, parcel_request::Frame::Tell(Tell { kind, body }))
     }
 
     /// Sends a request that expects a response.
     pub(crate) fn ask(&self, envelope: MessageRouting, kind: u32, body: Bytes) -> Result<PendingRequest, Error> {
-        let session = self.session.load_full().ok_or(Error::Unreachable(self.node))?;
+        let stream = self.parcel_stream()?;
         let id = self.next_ask.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
         {
-            let mut asks = session.asks.lock();
+            let mut asks = stream.asks.lock();
             if asks.len() >= MAX_PENDING_REQUESTS {
                 metrics::counter!("tandem_queue_full_total", "queue" => "mesh_asks").increment(1);
                 return Err(Error::Full(self.node));
@@ -120,19 +133,24 @@ impl PeerLink {
             asks.insert(id, answer);
         }
         let to = envelope.forwarding.map_or(self.node, |ends| ends.to);
-        let question = PendingRequest { session, id, to, answered };
-        self.push(&question.session, envelope, parcel_request::Frame::Ask(Ask { id, kind, body }))?;
+        let question = PendingRequest { stream, id, to, answered };
+        self.push(&question.stream, envelope, parcel_request::Frame::Ask(Ask { id, kind, body }))?;
         Ok(question)
     }
 
-    fn push(&self, session: &LinkSession, envelope: MessageRouting, frame: parcel_request::Frame) -> Result<(), Error> {
+    fn parcel_stream(&self) -> Result<Arc<ParcelStream>, Error> {
+        let session = self.session.load();
+        session.as_ref().and_then(|session| session.parcels.load_full()).ok_or(Error::Unreachable(self.node))
+    }
+
+    fn push(&self, stream: &ParcelStream, envelope: MessageRouting, frame: parcel_request::Frame) -> Result<(), Error> {
         let size = match &frame {
             parcel_request::Frame::Opening(_) => 0,
             parcel_request::Frame::Tell(cast) => cast.body.len(),
             parcel_request::Frame::Ask(ask) => ask.body.len(),
         };
         let MessageRouting { generation: route_generation, forwarding } = envelope;
-        let pushed = session.messages.push(ParcelRequest { frame: Some(frame), route_generation, forwarding }, size);
+        let pushed = stream.queue.push(ParcelRequest { frame: Some(frame), route_generation, forwarding }, size);
         pushed.map_err(|dropped| match dropped {
             EnqueueError::Full => Error::Full(self.node),
             EnqueueError::Closed => Error::Unreachable(self.node),
@@ -149,7 +167,7 @@ pub(crate) struct MessageRouting {
 
 /// A request that awaits its response. Dropping it removes the request from the link's pending requests.
 pub(crate) struct PendingRequest {
-    session: Arc<LinkSession>,
+    stream: Arc<ParcelStream>,
     id: u64,
     to: NodeId,
     answered: oneshot::Receiver<Answer>,
@@ -169,6 +187,6 @@ impl PendingRequest {
 
 impl Drop for PendingRequest {
     fn drop(&mut self) {
-        self.session.asks.lock().remove(&self.id);
+        self.stream.asks.lock().remove(&self.id);
     }
 }

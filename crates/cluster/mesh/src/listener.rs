@@ -3,11 +3,11 @@
 use crate::Error;
 use crate::authorisation::ClientIdentity;
 use crate::connections::{
-    CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_GRPC_MESSAGE_BYTES,
-    STREAM_WINDOW_BYTES,
+    CALLS_CONNECTION_MARKER, CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT,
+    MAX_GRPC_MESSAGE_BYTES, STREAM_WINDOW_BYTES,
 };
 use crate::core::{SharedState, count_refused};
-use crate::net::{IoStream, Listener};
+use crate::net::{IoStream, Listener, move_to_current_runtime};
 use crate::proto::mesh_server::MeshServer;
 use crate::rpc::GrpcRouter;
 use crate::server::PeerGrpcService;
@@ -18,21 +18,25 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
-/// How many connections may be open, handshakes included. A member has two, and more while it replaces broken ones.
-const MAX_INBOUND_CONNECTIONS: usize = 768;
-const _: () = assert!(MAX_INBOUND_CONNECTIONS >= 3 * placement::MAX_MEMBERS);
+/// How many connections may be open, handshakes included. A member has three, and more during an import or while it
+/// replaces broken ones.
+const MAX_INBOUND_CONNECTIONS: usize = 1024;
+const _: () = assert!(MAX_INBOUND_CONNECTIONS >= 4 * placement::MAX_MEMBERS);
 /// The most streams per connection: control, messages, Raft and other RPCs.
 const MAX_STREAMS_PER_CONNECTION: u32 = 256;
 /// The timeout for the TLS handshake, and then for the HTTP/2 preface.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The length of the HTTP/2 connection preface (RFC 9113 §3.4). Keep-alive pings take over once it is received.
 const HTTP2_PREFACE_BYTES: usize = 24;
+/// How long the calls' connection may be silent before this end pings it. The client's own pings detect a failure, so
+/// these only free the connection of a client that has gone.
+const CALLS_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// The pause after a failed accept, which may mean that file descriptors have run out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -48,44 +52,45 @@ pub(crate) async fn listen(core: &SharedState) -> Result<Box<dyn Listener>, Erro
 
 /// Serves until it is dropped or fails. Its connections end with it.
 pub(crate) async fn serve(core: Arc<SharedState>, listener: Box<dyn Listener>) -> String {
-    let (connections, incoming) = mpsc::channel(16);
-    let mesh = MeshServer::new(PeerGrpcService(Arc::clone(&core)))
-        .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
-        .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
-    let (alive, over) = tokio::sync::watch::channel(());
-    let served = Server::builder()
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_concurrent_streams(MAX_STREAMS_PER_CONNECTION)
-        .max_frame_size(HTTP2_FRAME_BYTES)
-        .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-        .serve_with_incoming(
-            GrpcRouter { core: Arc::clone(&core), mesh },
-            tokio_stream::wrappers::ReceiverStream::new(incoming),
-        );
+    let (for_calls, calls_incoming) = mpsc::channel(16);
+    let (for_others, others_incoming) = mpsc::channel(16);
+    let mut servers = JoinSet::new();
+    servers.spawn_on(serve_grpc(Arc::clone(&core), calls_incoming, CALLS_KEEP_ALIVE_INTERVAL), &core.calls_runtime());
+    servers.spawn(serve_grpc(Arc::clone(&core), others_incoming, KEEP_ALIVE_INTERVAL));
+    let (alive, over) = watch::channel(());
     let ended = tokio::select! {
-        ended = served => ended.map_or_else(|error| error.to_string(), |()| "the server has ended".to_owned()),
-        () = accept(&core, listener, &connections, &over) => "the listener has ended".to_owned(),
+        Some(ended) = servers.join_next() => ended.unwrap_or_else(|error| error.to_string()),
+        () = accept(listener, Handshakes { core, for_calls, for_others, over }) => "the listener has ended".to_owned(),
     };
     drop(alive);
     ended
 }
 
+/// Serves connections on the current runtime. Returns why it has ended.
+async fn serve_grpc(core: Arc<SharedState>, incoming: mpsc::Receiver<AcceptResult>, keep_alive: Duration) -> String {
+    let mesh = MeshServer::new(PeerGrpcService(Arc::clone(&core)))
+        .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
+    let served = Server::builder()
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_concurrent_streams(MAX_STREAMS_PER_CONNECTION)
+        .max_frame_size(HTTP2_FRAME_BYTES)
+        .http2_keepalive_interval(Some(keep_alive))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+        .serve_with_incoming(GrpcRouter { core, mesh }, tokio_stream::wrappers::ReceiverStream::new(incoming));
+    served.await.map_or_else(|error| error.to_string(), |()| "the server has ended".to_owned())
+}
+
 type AcceptResult = Result<InboundConnection, io::Error>;
 
-async fn accept(
-    core: &Arc<SharedState>,
-    mut listener: Box<dyn Listener>,
-    connections: &mpsc::Sender<AcceptResult>,
-    over: &tokio::sync::watch::Receiver<()>,
-) {
+async fn accept(mut listener: Box<dyn Listener>, handshakes: Handshakes) {
     let places = Arc::new(Semaphore::new(MAX_INBOUND_CONNECTIONS));
-    let mut handshakes = JoinSet::new();
+    let mut tasks = JoinSet::new();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
-            Some(_) = handshakes.join_next() => continue,
+            Some(_) = tasks.join_next() => continue,
         };
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
@@ -99,27 +104,104 @@ async fn accept(
             count_refused("connections");
             continue;
         };
-        let (core, connections, over) = (Arc::clone(core), connections.clone(), over.clone());
-        handshakes.spawn(async move {
-            match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(&core, stream)).await {
-                Ok(Ok((stream, certificate))) => {
-                    let caller = ClientIdentity { certificate };
-                    let gone = Box::pin(gone(over));
-                    // The send below fails only if the server is shutting down.
-                    let mute = Some(Http2PrefaceDeadline {
-                        until: Box::pin(tokio::time::sleep(HANDSHAKE_TIMEOUT)),
-                        owed: HTTP2_PREFACE_BYTES,
-                    });
-                    let _ = connections.send(Ok(InboundConnection { stream, caller, gone, mute, _place: place })).await;
-                }
-                Ok(Err(why)) => refused(from, &why),
-                Err(_) => refused(from, "the handshake took too long"),
-            }
-        });
+        tasks.spawn(handshakes.clone().dispatch(stream, from, place));
     }
 }
 
-async fn gone(mut over: tokio::sync::watch::Receiver<()>) {
+/// Brings accepted connections to the server for their kind of traffic.
+#[derive(Clone)]
+struct Handshakes {
+    core: Arc<SharedState>,
+    for_calls: mpsc::Sender<AcceptResult>,
+    for_others: mpsc::Sender<AcceptResult>,
+    /// Closed when the servers end.
+    over: watch::Receiver<()>,
+}
+
+impl Handshakes {
+    /// Chooses the server and the runtime by the connection's first byte.
+    async fn dispatch(self, mut stream: Box<dyn IoStream>, from: SocketAddr, place: OwnedSemaphorePermit) {
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, stream.read_u8()).await {
+            Ok(Ok(CALLS_CONNECTION_MARKER)) => {
+                let mut task = JoinSet::new();
+                let runtime = self.core.calls_runtime();
+                let complete = async move {
+                    match move_to_current_runtime(stream) {
+                        Ok(stream) => self.complete(stream, from, place, &self.for_calls).await,
+                        Err(error) => refused(from, &error.to_string()),
+                    }
+                };
+                task.spawn_on(complete, &runtime);
+                task.join_next().await;
+            }
+            Ok(Ok(first)) => {
+                let stream = Box::new(RewoundStream { first: Some(first), stream });
+                self.complete(stream, from, place, &self.for_others).await;
+            }
+            Ok(Err(error)) if self.core.connections.tls().is_some() => refused(from, &error.to_string()),
+            Ok(Err(_)) => {}
+            Err(_) if self.core.connections.tls().is_some() => refused(from, "the handshake took too long"),
+            Err(_) => count_refused("mute"),
+        }
+    }
+
+    async fn complete(
+        &self,
+        stream: Box<dyn IoStream>,
+        from: SocketAddr,
+        place: OwnedSemaphorePermit,
+        server: &mpsc::Sender<AcceptResult>,
+    ) {
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(&self.core, stream)).await {
+            Ok(Ok((stream, certificate))) => {
+                let caller = ClientIdentity { certificate };
+                let gone = Box::pin(gone(self.over.clone()));
+                let mute = Some(Http2PrefaceDeadline {
+                    until: Box::pin(tokio::time::sleep(HANDSHAKE_TIMEOUT)),
+                    owed: HTTP2_PREFACE_BYTES,
+                });
+                // This fails only if the server is shutting down.
+                let _ = server.send(Ok(InboundConnection { stream, caller, gone, mute, _place: place })).await;
+            }
+            Ok(Err(why)) => refused(from, &why),
+            Err(_) => refused(from, "the handshake took too long"),
+        }
+    }
+}
+
+/// A connection that returns its first byte again.
+struct RewoundStream {
+    first: Option<u8>,
+    stream: Box<dyn IoStream>,
+}
+
+impl AsyncRead for RewoundStream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if buf.remaining() > 0
+            && let Some(first) = self.first.take()
+        {
+            buf.put_slice(&[first]);
+            return Poll::Ready(Ok(()));
+        }
+        Pin::new(&mut self.stream).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for RewoundStream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, buf)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+async fn gone(mut over: watch::Receiver<()>) {
     while over.changed().await.is_ok() {}
 }
 

@@ -1,6 +1,7 @@
 //! The mesh's socket abstraction, which lets a simulation replace TCP.
 
 use crate::link_quality::{LinkMeter, MeteredStream};
+use std::any::Any;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -13,8 +14,18 @@ use tokio::net::{TcpSocket, TcpStream};
 pub type NetFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A connection.
-pub trait IoStream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> IoStream for T {}
+pub trait IoStream: AsyncRead + AsyncWrite + Any + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Any + Send + Unpin> IoStream for T {}
+
+/// Makes the current runtime watch an accepted connection, in place of the listener's. A simulated connection belongs
+/// to no runtime.
+pub(crate) fn move_to_current_runtime(stream: Box<dyn IoStream>) -> io::Result<Box<dyn IoStream>> {
+    if !(&*stream as &dyn Any).is::<TcpStream>() {
+        return Ok(stream);
+    }
+    let socket = (stream as Box<dyn Any>).downcast::<TcpStream>().expect("its type was checked");
+    Ok(Box::new(TcpStream::from_std(socket.into_std()?)?))
+}
 
 /// Creates listeners and outgoing connections.
 pub trait SocketFactory: Send + Sync + 'static {

@@ -63,8 +63,8 @@ pub struct Options {
     /// The delays that keep two nodes from serving the same shard. Only simulations change the default.
     pub waits: ShardTakeoverDelays,
     /// A runtime of its own for heartbeats, leases, Raft and the connections that carry them, so that they never wait
-    /// behind calls. Messages for the [`crate::NodeMessageHandler`] are still handled on the runtime that creates the
-    /// mesh.
+    /// behind calls. Messages for the [`crate::NodeMessageHandler`] travel and are handled on the runtime that creates
+    /// the mesh.
     pub runtime: Option<tokio::runtime::Handle>,
 }
 

@@ -115,8 +115,7 @@ impl Mesh for PeerGrpcService {
         let (replies, outgoing) = queue::queue(MESSAGE_QUEUE_LIMIT);
         let opening = parcel_reply::Frame::Opening(self.0.connections.identity());
         let _fits = replies.push(ParcelReply { frame: Some(opening) }, 0);
-        let runtime = self.0.receiver_runtime.clone().unwrap_or_else(tokio::runtime::Handle::current);
-        runtime.spawn(until_replaced(
+        self.0.calls_runtime().spawn(until_replaced(
             incarnation,
             replaced,
             serve_messages(Arc::clone(&self.0), from, stream, replies),

@@ -3,7 +3,9 @@
 use primitives::clock::Wall;
 use schema::EventType;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// An event as it is stored and sent between nodes.
@@ -18,6 +20,18 @@ pub struct Event {
     data: String,
     /// The event's data as each account sees it, for the accounts that may see the event.
     views: BTreeMap<String, String>,
+    /// The same for the accounts that see some of the members of `data`. Bit N stands for the member that is number N
+    /// in the order of their names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    selections: BTreeMap<String, u64>,
+}
+
+/// Which data of an event a subscriber sees.
+pub(crate) enum EventView {
+    /// That of operators.
+    Whole,
+    /// That of this account.
+    Account(String),
 }
 
 proto::convert!(Event, Event);
@@ -29,9 +43,54 @@ impl Event {
     /// distinguishes events of one type and subject. These three make up the ID, so reporting an event again, on any
     /// node, does not create a second one. `timestamp` is in RFC 3339.
     #[must_use]
-    pub fn new(kind: EventType, (subject, occurrence): (&str, &str), timestamp: String, data: &Value) -> Self {
+    pub fn new(kind: EventType, (subject, occurrence): (&str, &str), timestamp: String, data: &impl Serialize) -> Self {
         let (id, kind) = (Self::id_of(kind, subject, occurrence), kind.as_str().to_owned());
-        Self { id, kind, subject: subject.to_owned(), timestamp, data: data.to_string(), views: BTreeMap::new() }
+        let data = serde_json::to_string(data).expect("the data of an event is JSON");
+        Self {
+            id,
+            kind,
+            subject: subject.to_owned(),
+            timestamp,
+            data,
+            views: BTreeMap::new(),
+            selections: BTreeMap::new(),
+        }
+    }
+
+    /// Lets an account see some members of the event's data, an object with at most 64. `is_shown` has a value for each
+    /// of them, in the order of their names. Does nothing for the empty name.
+    #[must_use]
+    pub fn visible_in_part_to(mut self, account: &str, is_shown: impl IntoIterator<Item = bool>) -> Self {
+        if !account.is_empty() {
+            let bits = (0..u64::BITS).zip(is_shown).map(|(index, is_shown)| u64::from(is_shown) << index);
+            self.selections.insert(account.to_owned(), bits.sum());
+        }
+        self
+    }
+
+    /// The event as nodes before protocol 27 store it, with a copy of the data for each account.
+    pub(crate) fn without_selections(&self) -> Self {
+        let mut event = self.clone();
+        for (account, selection) in std::mem::take(&mut event.selections) {
+            event.views.insert(account, self.select(selection));
+        }
+        event
+    }
+
+    /// The JSON object of the selected members of the data.
+    fn select(&self, selection: u64) -> String {
+        let members: BTreeMap<Cow<'_, str>, &RawValue> = serde_json::from_str(&self.data).unwrap_or_default();
+        let shown = (0..u64::BITS).zip(members).filter(|(index, _)| selection >> index & 1 == 1);
+        serde_json::to_string(&shown.map(|(_, member)| member).collect::<BTreeMap<_, _>>()).unwrap_or_default()
+    }
+
+    /// The data for a subscriber, with any erased numbers.
+    fn render(&self, view: &EventView) -> Cow<'_, str> {
+        let EventView::Account(account) = view else { return Cow::Borrowed(&self.data) };
+        match self.views.get(account) {
+            Some(own) => Cow::Borrowed(own),
+            None => Cow::Owned(self.select(self.selections.get(account).copied().unwrap_or_default())),
+        }
     }
 
     /// Lets an account see the event, with this data. Does nothing for the empty name.
@@ -43,14 +102,22 @@ impl Event {
         self
     }
 
-    /// The message with the data that a subscriber is [`shown`](Filter::shown), less the numbers erased by now.
+    /// The message for a subscriber with this [view](Filter::view), less the numbers erased by now.
     pub(crate) fn message(
         &self,
-        shown: &str,
+        view: &EventView,
         redact: impl Fn(&str, &str, &str) -> Option<String>,
     ) -> SubscriberMessage {
-        let redacted = redact(&self.data, shown, &self.timestamp);
-        SubscriberMessage::new(self.id.clone(), &self.kind, &self.timestamp, redacted.as_deref().unwrap_or(shown))
+        let shown = self.render(view);
+        let redacted = redact(&self.data, &shown, &self.timestamp);
+        SubscriberMessage::new(self.id.clone(), &self.kind, &self.timestamp, redacted.as_deref().unwrap_or(&shown))
+    }
+
+    /// The JSON data that an account sees, if it may see the event.
+    #[must_use]
+    pub fn data_for(&self, account: &str) -> Option<String> {
+        let filter = Filter { account: Some(account.to_owned()), ..Filter::default() };
+        Some(self.render(&filter.view(self)?).into_owned())
     }
 
     /// The ID that [`Event::new`] gives an event.
@@ -88,19 +155,19 @@ impl Filter {
         event: &Event,
         redact: impl Fn(&str, &str, &str) -> Option<String>,
     ) -> Option<SubscriberMessage> {
-        Some(event.message(self.shown(event)?, redact))
+        Some(event.message(&self.view(event)?, redact))
     }
 
-    /// The event's data for this subscriber, with any erased numbers; `None` if the filter excludes the event.
-    pub(crate) fn shown<'e>(&self, event: &'e Event) -> Option<&'e str> {
+    /// Which of the event's data this subscriber sees; `None` if the filter excludes the event.
+    pub(crate) fn view(&self, event: &Event) -> Option<EventView> {
         if !self.types.is_empty() && !self.types.iter().any(|kind| kind.as_str() == event.kind) {
             return None;
         }
-        let data = match &self.account {
-            Some(account) => event.views.get(account).map(|view| if self.is_operator { &event.data } else { view })?,
-            None => &event.data,
-        };
-        Some(data)
+        let Some(account) = &self.account else { return Some(EventView::Whole) };
+        if !event.views.contains_key(account) && !event.selections.contains_key(account) {
+            return None;
+        }
+        Some(if self.is_operator { EventView::Whole } else { EventView::Account(account.clone()) })
     }
 }
 

@@ -29,7 +29,7 @@ pub use webhook::attempts::WebhookAttempt;
 pub use webhook::post::{JsonPostClient, signed_headers};
 
 use futures_util::future::BoxFuture;
-use log::Log;
+use log::{Log, ReadResult, Source};
 use parking_lot::Mutex;
 use schema::Webhook;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +80,8 @@ pub trait ClusterAccess: Send + Sync + 'static {
     /// The IDs of the other cluster members that have an event log.
     fn peers(&self) -> Vec<u64>;
 
-    /// Has another node run [`Events::answer`]; `None` if it does not respond within about a second.
+    /// Has another node run [`Events::answer`]; `None` if it fails, or does not respond within about a second after
+    /// [`Request::wait`].
     fn ask(&self, node: u64, request: Request) -> BoxFuture<'_, Option<ReplicationReply>>;
 
     /// Whether this node delivers the named webhook. It should be true on one node at a time.
@@ -119,6 +120,10 @@ pub struct Events {
     attempts: webhook::attempts::WebhookAttemptLog,
     /// Per webhook that this node delivers, the age of its oldest undelivered event.
     lags: Mutex<BTreeMap<String, Duration>>,
+    /// Whether this node has advanced a webhook's position since it last told the other nodes.
+    has_unannounced_deliveries: AtomicBool,
+    /// Makes this node answer the other nodes' waiting requests, because the subscriptions have changed.
+    announcements: watch::Sender<()>,
     streams: AtomicUsize,
     stopping: watch::Sender<bool>,
     /// When the log was opened, if the former process was recording.
@@ -149,6 +154,8 @@ impl Events {
             webhooks: Mutex::default(),
             attempts: webhook::attempts::WebhookAttemptLog::default(),
             lags: Mutex::default(),
+            has_unannounced_deliveries: AtomicBool::new(false),
+            announcements: watch::Sender::new(()),
             streams: AtomicUsize::new(0),
             stopping: watch::Sender::new(false),
             resumed: was_recording.then(Instant::now),
@@ -174,7 +181,7 @@ impl Events {
         let (head, until) = (self.log.own_head(), Instant::now() + SHUTDOWN_REPLICATION_TIMEOUT);
         let lacks_copy = || self.copied.load(Ordering::Relaxed) < head && !self.reachable.lock().is_empty();
         while self.is_recording() && lacks_copy() && Instant::now() < until {
-            tokio::time::sleep(replication::ACTIVE_PEER_POLL_INTERVAL / 4).await;
+            tokio::time::sleep(replication::MIN_PEER_REQUEST_INTERVAL / 4).await;
         }
         self.stopping.send_replace(true);
         if let Err(error) = self.blocking(|events| events.log.save()).await {
@@ -318,6 +325,22 @@ impl Events {
         supervise::catch_panic(SERVICE_NAME, supervise::blocking(move || work(&events))).await.ok_or(Error::Panicked)?
     }
 
+    /// Reads the log without blocking: from memory if that has enough, and otherwise on another thread.
+    async fn look_up<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl Fn(&Log, Source) -> Result<Option<T>, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        if let Some(found) = read(&self.log, Source::Memory)? {
+            return Ok(found);
+        }
+        self.blocking(move |events| Ok(read(&events.log, Source::Disk)?.expect("the disk has all events"))).await
+    }
+
+    /// Up to `limit` events after `cursor`.
+    async fn read(self: &Arc<Self>, cursor: Cursor, limit: usize) -> Result<ReadResult, Error> {
+        self.look_up(move |log, source| log.read(&cursor, limit, source)).await
+    }
+
     /// Keeps events being recorded until this time in Unix milliseconds, but for no more than [`STREAM_RESUME_WINDOW`]
     /// from now.
     fn want(&self, until: u64) {
@@ -328,6 +351,7 @@ impl Events {
         if until > now.max(subscriptions.wanted_until) {
             subscriptions.wanted_until = until;
             self.set_demand(&mut subscriptions, SubscribedTypes::ALL);
+            self.announcements.send_replace(());
         }
     }
 
@@ -335,7 +359,7 @@ impl Events {
     #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
     pub async fn sweep(self: &Arc<Self>) {
         loop {
-            tokio::time::sleep(SWEEP_INTERVAL).await;
+            tokio::time::sleep(supervise::until_tick(SWEEP_INTERVAL)).await;
             if let Err(error) =
                 self.blocking(|events| events.log.sweep(events.cluster.confirmed_time(), MAX_LOG_BYTES)).await
             {

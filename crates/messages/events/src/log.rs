@@ -10,6 +10,8 @@
 //! | `i` + event ID | Nothing; it marks the event as known |
 //! | `m` | [`LogMetadata`], as JSON |
 
+mod recent;
+
 use crate::cursor::Cursor;
 use crate::event::Event;
 use crate::storage::Storage;
@@ -18,6 +20,7 @@ use kv_store::{Change, DEFAULT_FAMILY, Database, uncached};
 use parking_lot::{Mutex, MutexGuard};
 use primitives::clock::Wall;
 use rand::{Rng as _, SeedableRng as _};
+use recent::{RecentEvents, StoredEvent};
 use schema::EventType;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +80,7 @@ struct LogMetadata {
 pub(crate) struct LogEntry {
     pub(crate) origin: String,
     pub(crate) sequence: u64,
-    pub(crate) event: Event,
+    pub(crate) event: Arc<Event>,
 }
 
 /// The result of reading after a cursor.
@@ -99,6 +102,32 @@ pub(crate) struct ReplicationBatch {
 
 proto::convert!(ReplicationBatch, EventRun);
 
+impl ReplicationBatch {
+    /// Converts the events for a node before protocol 27.
+    pub(crate) fn expand_selections(&mut self) {
+        for (_, event) in &mut self.events {
+            *event = event.without_selections();
+        }
+    }
+}
+
+/// Where a read may look for events.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// Among the recent ones. The read does not block, and has no result if it needs older ones.
+    Memory,
+    /// Also on the disk.
+    Disk,
+}
+
+/// The changes of one write.
+#[derive(Default)]
+struct LogChanges {
+    keys: Vec<Change>,
+    /// The new events, each with its origin and the sequence number before it.
+    added: Vec<(String, u64, StoredEvent)>,
+}
+
 /// The event log of a node.
 pub(crate) struct Log {
     storage: Storage,
@@ -110,6 +139,7 @@ pub(crate) struct Log {
     /// disk.
     written: Mutex<LogMetadata>,
     index: Mutex<DerivedLogState>,
+    recent: Mutex<RecentEvents>,
     subscriptions: Mutex<Subscriptions>,
     /// Notifies readers after every write to the log.
     pub(crate) changed: watch::Sender<()>,
@@ -153,6 +183,7 @@ impl Log {
             origin: meta.origin.clone(),
             db: Mutex::new(db),
             index: Mutex::new(meta.index.clone()),
+            recent: Mutex::default(),
             subscriptions: Mutex::new(meta.subscriptions.clone()),
             written: Mutex::new(meta),
             changed: watch::Sender::new(()),
@@ -194,7 +225,7 @@ impl Log {
             for event in events {
                 if ids.insert(&event.id) && !self.knows(&event.id)? {
                     let sequence = index.next(&self.origin, now);
-                    index.add(batch, &self.origin, sequence, event)?;
+                    index.add(batch, &self.origin, sequence, event.clone())?;
                     added.push(event.kind.clone());
                 }
             }
@@ -205,16 +236,16 @@ impl Log {
     }
 
     /// Stores events copied from another node. They must start at or before this node's position in each log.
-    pub(crate) fn copy(&self, runs: &[ReplicationBatch]) -> Result<(), Error> {
+    pub(crate) fn copy(&self, runs: Vec<ReplicationBatch>) -> Result<(), Error> {
         self.write(|index, batch| {
             for ReplicationBatch { origin, trimmed, events } in runs {
                 let span = index.origins.entry(origin.clone()).or_default();
-                if *trimmed > span.head {
-                    (span.head, span.trimmed) = (*trimmed, *trimmed);
+                if trimmed > span.head {
+                    (span.head, span.trimmed) = (trimmed, trimmed);
                 }
                 let head = span.head;
-                for (sequence, event) in events.iter().filter(|(sequence, _)| *sequence > head) {
-                    index.add(batch, origin, *sequence, event)?;
+                for (sequence, event) in events.into_iter().filter(|(sequence, _)| *sequence > head) {
+                    index.add(batch, &origin, sequence, event)?;
                 }
             }
             Ok(())
@@ -258,7 +289,7 @@ impl Log {
             oldest.sort_unstable_by_key(|(sequence, ..)| *sequence);
             for (sequence, origin, value) in oldest {
                 if sequence <= spans[origin].trimmed.max(expired) || index.bytes > most_bytes {
-                    index.remove(batch, origin, sequence, &value)?;
+                    index.remove(&mut batch.keys, origin, sequence, &value)?;
                 }
             }
             // Readers must know of a gap before it appears on the disk.
@@ -275,15 +306,19 @@ impl Log {
     }
 
     /// Up to `limit` events after `cursor`. Nodes' event logs (origins) in which the cursor has no position are
-    /// skipped.
-    pub(crate) fn read(&self, cursor: &Cursor, limit: usize) -> Result<ReadResult, Error> {
+    /// skipped. `None` if `source` lacks them.
+    pub(crate) fn read(&self, cursor: &Cursor, limit: usize, source: Source) -> Result<Option<ReadResult>, Error> {
         let mut found = Vec::new();
         for (origin, head) in self.heads().0 {
             let Some(after) = cursor.of(&origin).filter(|after| *after < head) else { continue };
-            let db = self.db()?;
-            for next in scan(&db, &origin, after).take(limit) {
-                let (sequence, value) = next?;
-                found.push((sequence, origin.clone(), value));
+            let mut count = 0;
+            let is_read = self.visit(&origin, after, source, |StoredEvent { sequence, event, .. }| {
+                found.push(LogEntry { origin: origin.clone(), sequence, event });
+                count += 1;
+                count < limit
+            })?;
+            if !is_read {
+                return Ok(None);
             }
         }
         // Checked after reading, because a sweep may have run meanwhile.
@@ -294,23 +329,28 @@ impl Log {
             }
         }
         if !gap.0.is_empty() {
-            return Ok(ReadResult::Gap(gap));
+            return Ok(Some(ReadResult::Gap(gap)));
         }
-        found.sort_unstable_by_key(|(sequence, ..)| *sequence);
-        let entry = |(sequence, origin, value): (u64, String, Box<[u8]>)| {
-            Ok::<_, Error>(LogEntry { origin, sequence, event: serde_json::from_slice(&value)? })
-        };
-        found.into_iter().take(limit).map(entry).collect::<Result<_, _>>().map(ReadResult::Entries)
+        found.sort_by_key(|entry| entry.sequence);
+        found.truncate(limit);
+        Ok(Some(ReadResult::Entries(found)))
+    }
+
+    /// Whether a node at position `heads` lacks anything, except of the origins in `skip`.
+    pub(crate) fn is_ahead_of(&self, heads: &Cursor, skip: &[String]) -> bool {
+        let index = self.index.lock();
+        index.origins.iter().any(|(origin, span)| span.head > heads.of(origin).unwrap_or(0) && !skip.contains(origin))
     }
 
     /// The events that a node at position `heads` lacks, except those of the event logs (origins) in `skip`, up to
-    /// about `bytes` in all. Also returns whether there are more.
+    /// about `bytes` in all. Also returns whether there are more. `None` if `source` lacks them.
     pub(crate) fn runs(
         &self,
         heads: &Cursor,
         skip: &[String],
         mut bytes: usize,
-    ) -> Result<(Vec<ReplicationBatch>, bool), Error> {
+        source: Source,
+    ) -> Result<Option<(Vec<ReplicationBatch>, bool)>, Error> {
         let mut runs = Vec::new();
         for (origin, head) in self.heads().0 {
             let after = heads.of(&origin).unwrap_or(0);
@@ -318,18 +358,44 @@ impl Log {
                 continue;
             }
             let trimmed = || self.index.lock().origins.get(&origin).map_or(0, |span| span.trimmed);
-            let (db, mut events) = (self.db()?, Vec::new());
-            for next in scan(&db, &origin, after.max(trimmed())) {
-                let (sequence, value) = next?;
-                events.push((sequence, serde_json::from_slice(&value)?));
-                bytes = bytes.saturating_sub(value.len());
-                if bytes == 0 {
-                    break;
-                }
+            let mut events = Vec::new();
+            let is_read = self.visit(&origin, after.max(trimmed()), source, |stored| {
+                events.push((stored.sequence, Arc::unwrap_or_clone(stored.event)));
+                bytes = bytes.saturating_sub(stored.bytes);
+                bytes > 0
+            })?;
+            if !is_read {
+                return Ok(None);
             }
             runs.push(ReplicationBatch { trimmed: trimmed(), origin: origin.clone(), events });
         }
-        Ok((runs, bytes == 0))
+        Ok(Some((runs, bytes == 0)))
+    }
+
+    /// Passes an origin's events after a sequence number to `take`, until that returns `false`. Returns whether
+    /// `source` has them.
+    fn visit(
+        &self,
+        origin: &str,
+        after: u64,
+        source: Source,
+        mut take: impl FnMut(StoredEvent) -> bool,
+    ) -> Result<bool, Error> {
+        if let Some(mut recent) = self.recent.lock().after(origin, after) {
+            recent.all(|stored| take(stored.clone()));
+            return Ok(true);
+        }
+        if source == Source::Memory {
+            return Ok(false);
+        }
+        let db = self.db()?;
+        for next in scan(&db, origin, after) {
+            let (sequence, value) = next?;
+            if !take(StoredEvent { sequence, event: Arc::new(serde_json::from_slice(&value)?), bytes: value.len() }) {
+                break;
+            }
+        }
+        Ok(true)
     }
 
     fn db(&self) -> Result<Arc<Database>, Error> {
@@ -340,6 +406,7 @@ impl Log {
         let opened = Arc::new(self.storage.open()?);
         // A write that was reported as failed may have reached the disk, and its events are then visible already.
         if let Some(meta) = opened.get(DEFAULT_FAMILY, b"m", &uncached())? {
+            *self.recent.lock() = RecentEvents::default();
             *self.index.lock() = serde_json::from_slice::<LogMetadata>(&meta)?.index;
         }
         Ok(Arc::clone(db.insert(opened)))
@@ -348,22 +415,28 @@ impl Log {
     /// Applies a change atomically. It is synced before anybody can read it, so a crash never takes an event back.
     fn write(
         &self,
-        change: impl FnOnce(&mut DerivedLogState, &mut Vec<Change>) -> Result<(), Error>,
+        change: impl FnOnce(&mut DerivedLogState, &mut LogChanges) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut written = self.written.lock();
         if self.db.lock().is_none() && self.storage.exists() {
             self.db()?;
         }
-        let (mut index, mut batch) = (self.index.lock().clone(), Vec::new());
+        let (mut index, mut batch) = (self.index.lock().clone(), LogChanges::default());
         change(&mut index, &mut batch)?;
         let subscriptions = self.subscriptions().clone();
         if index == written.index && subscriptions == written.subscriptions {
             return Ok(());
         }
         let meta = LogMetadata { format: FORMAT_VERSION, origin: self.origin.clone(), index, subscriptions };
-        batch.push(Change::Put(b"m".into(), serde_json::to_vec(&meta)?));
-        self.db()?.write(DEFAULT_FAMILY, batch, true).inspect_err(|_| *self.db.lock() = None)?;
+        batch.keys.push(Change::Put(b"m".into(), serde_json::to_vec(&meta)?));
+        self.db()?.write(DEFAULT_FAMILY, batch.keys, true).inspect_err(|_| *self.db.lock() = None)?;
+        let mut recent = self.recent.lock();
+        for (origin, previous, stored) in batch.added {
+            recent.push(&origin, previous, stored);
+        }
+        // A reader must not pass the head that it sees.
         self.index.lock().clone_from(&meta.index);
+        drop(recent);
         *written = meta;
         self.changed.send_replace(());
         Ok(())
@@ -375,16 +448,18 @@ impl DerivedLogState {
         (self.origins.get(origin).map_or(0, |span| span.head) + 1).max(now.0 * 1000)
     }
 
-    fn add(&mut self, batch: &mut Vec<Change>, origin: &str, sequence: u64, event: &Event) -> Result<(), Error> {
-        let value = serde_json::to_vec(event)?;
-        self.bytes += value.len() as u64;
-        self.origins.entry(origin.to_owned()).or_default().head = sequence;
-        batch.push(Change::Put(event_key(origin, sequence), value));
-        batch.push(Change::Put(id_key(&event.id), Vec::new()));
+    fn add(&mut self, batch: &mut LogChanges, origin: &str, sequence: u64, event: Event) -> Result<(), Error> {
+        let value = serde_json::to_vec(&event)?;
+        let bytes = value.len();
+        self.bytes += bytes as u64;
+        let previous = std::mem::replace(&mut self.origins.entry(origin.to_owned()).or_default().head, sequence);
+        batch.keys.push(Change::Put(event_key(origin, sequence), value));
+        batch.keys.push(Change::Put(id_key(&event.id), Vec::new()));
         if let Some(kind @ (EventType::TrunkDown | EventType::TrunkUp)) = EventType::of_word(&event.kind) {
             let latest = self.trunks.entry(event.subject.clone()).or_default();
             *latest = (*latest).max((sequence, kind == EventType::TrunkDown));
         }
+        batch.added.push((origin.to_owned(), previous, StoredEvent { sequence, event: Arc::new(event), bytes }));
         Ok(())
     }
 

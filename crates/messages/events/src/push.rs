@@ -11,18 +11,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// The most requests in progress per gateway, and to all gateways. Each occupies a thread.
+/// The most requests in progress per gateway, and to all gateways.
 const PUSH_GATEWAY_CONCURRENCY_LIMITS: [usize; 2] = [32, 128];
 
 /// This node's connections to push gateways.
 pub struct PushGateways {
     by_url: Mutex<BTreeMap<Name, (JsonPostClient, Arc<Semaphore>)>>,
-    slots: Arc<Semaphore>,
+    slots: Semaphore,
 }
 
 impl Default for PushGateways {
     fn default() -> Self {
-        Self { by_url: Mutex::default(), slots: Arc::new(Semaphore::new(PUSH_GATEWAY_CONCURRENCY_LIMITS[1])) }
+        Self { by_url: Mutex::default(), slots: Semaphore::new(PUSH_GATEWAY_CONCURRENCY_LIMITS[1]) }
     }
 }
 
@@ -34,12 +34,12 @@ impl PushGateways {
     /// Returns the reason if there was no 2xx response.
     pub async fn send(&self, gateway: &Webhook, kind: &str, data: &Value, nonce: u64) -> Result<(), String> {
         let (client, own) = self.client(&gateway.url);
-        let slots = (own.acquire_owned().await, Arc::clone(&self.slots).acquire_owned().await);
+        let _slots = (own.acquire().await, self.slots.acquire().await);
         let (now, id) = (supervise::now().wall, event::id(&format!("{nonce} {data}")));
         let message = SubscriberMessage::new(id, kind, &event::timestamp(now), &data.to_string());
         let secret = gateway.secret.as_ref().ok_or("it has no secret")?;
         let headers = signed_headers(secret.key(), &message, now.0 / 1000);
-        accepted(client.post_holding(slots, headers, message.body).await)
+        accepted(client.send(headers, message.body).await)
     }
 
     fn client(&self, url: &Name) -> (JsonPostClient, Arc<Semaphore>) {

@@ -74,7 +74,7 @@ impl StreamSubscription {
             // An origin that is new to the subscriber is read from its start.
             self.events.log.heads().0.keys().for_each(|origin| self.cursor.advance(origin, 0));
             let cursor = self.cursor.clone();
-            let entries = match self.events.blocking(move |events| events.log.read(&cursor, STREAM_PAGE_EVENTS)).await {
+            let entries = match self.events.read(cursor, STREAM_PAGE_EVENTS).await {
                 Ok(ReadResult::Entries(entries)) => entries,
                 Ok(ReadResult::Gap(until)) => {
                     self.cursor.merge(&until);

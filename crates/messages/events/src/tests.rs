@@ -1,9 +1,10 @@
 //! Event logs on real disks, connected by function calls.
 
-use crate::log::ReadResult;
+use crate::log::{ReadResult, Source};
 use crate::{
     ClusterAccess, Cursor, EVENT_RETENTION, Event, Events, Filter, ReplicationReply, Request, StreamSubscription,
 };
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use primitives::clock::Wall;
@@ -105,8 +106,8 @@ async fn reader_gets_a_gap_after_size_limit_interruption_and_expiry() {
 
     other.log.sweep(Wall(now.0 + 2000 * EVENT_RETENTION.as_secs()), u64::MAX).expect("swept");
     assert_eq!(other.log.bytes(), 0);
-    assert!(matches!(other.log.read(stream.cursor(), 9), Ok(ReadResult::Gap(_))));
-    assert!(matches!(other.log.read(moved.cursor(), 9), Ok(ReadResult::Entries(none)) if none.is_empty()));
+    assert!(matches!(other.read(stream.cursor().clone(), 9).await, Ok(ReadResult::Gap(_))));
+    assert!(matches!(other.read(moved.cursor().clone(), 9).await, Ok(ReadResult::Entries(none)) if none.is_empty()));
 }
 
 #[test]
@@ -164,4 +165,50 @@ async fn a_webhook_asks_only_for_its_types_and_an_older_cursor_gets_a_gap() {
     let mut again = events.subscribe(Filter::default(), Some(resumed.cursor().clone())).await.expect("opens");
     events.publish(&[event("b")]).expect("stored");
     assert_eq!(next(&mut again).await, ["b"]);
+}
+
+#[tokio::test]
+async fn selected_members_are_stored_once_and_copied_out_for_an_older_node() {
+    let data = json!({ "cost": "1", "price": "2", "trunk": "a\"b" });
+    let event = Event::new(EventType::CallEnded, ("a", ""), String::new(), &data);
+    let event = event.visible_in_part_to("acme", [false, true, true]);
+    let shown = json!({ "price": "2", "trunk": "a\"b" }).to_string();
+    assert_eq!((event.data_for("acme"), event.data_for("other")), (Some(shown.clone()), None));
+
+    let (folder, network) = (TempDir::new().expect("made"), Network::default());
+    let events = start(&folder, &network, 0);
+    let _stream = events.subscribe(Filter::default(), None).await.expect("opens");
+    events.publish(&[event]).expect("stored");
+    let older = serde_json::from_value(json!({ "heads": {}, "skip": [], "wanted_until": 0 })).expect("a request");
+    let reply = json!(events.answer(older).await.expect("answered"));
+    let sent = &reply["runs"][0]["events"][0][1];
+    assert_eq!((&sent["views"], &sent["selections"]), (&json!({ "acme": shown }), &Value::Null));
+}
+
+#[tokio::test]
+async fn waiting_request_is_answered_by_the_next_event() {
+    let (folder, network) = (TempDir::new().expect("made"), Network::default());
+    let events = start(&folder, &network, 0);
+    let _stream = events.subscribe(Filter::default(), None).await.expect("opens");
+    let request = json!({ "heads": {}, "skip": [], "wanted_until": 0, "wait_ms": 30_000 });
+    let mut reply = std::pin::pin!(events.answer(serde_json::from_value(request).expect("a request")));
+    assert!(reply.as_mut().now_or_never().is_none());
+    events.publish(&[event("a")]).expect("stored");
+    let reply = tokio::time::timeout(Duration::from_secs(10), reply).await.expect("in time").expect("answered");
+    assert_eq!(json!(reply)["runs"][0]["events"][0][1]["subject"], "a");
+}
+
+#[tokio::test]
+async fn reader_that_is_behind_gets_the_older_events_from_the_disk() {
+    let (folder, network) = (TempDir::new().expect("made"), Network::default());
+    let events = start(&folder, &network, 0);
+    let mut stream = events.subscribe(Filter::default(), None).await.expect("opens");
+    let subjects: Vec<String> = (0..600).map(|number| format!("{number:>2000}")).collect();
+    events.publish(&subjects.iter().map(|subject| event(subject)).collect::<Vec<_>>()).expect("stored");
+    let mut received = next(&mut stream).await;
+    assert!(events.log.read(stream.cursor(), 9, Source::Memory).expect("read").is_none());
+    while received.len() < subjects.len() {
+        received.extend(next(&mut stream).await);
+    }
+    assert_eq!(received, subjects);
 }

@@ -19,6 +19,7 @@ use post::JsonPostClient;
 use schema::Webhook;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use supervise::{AccountConcurrencyLimiter, ConcurrencyPermit};
 use tokio::task::{AbortHandle, JoinSet};
@@ -26,13 +27,14 @@ use tokio::time::Instant;
 use window::{PendingEvent, WebhookDeliveryWindow, WebhookPayload};
 
 /// The most requests in progress on a node for webhooks without an account, beyond the one that every webhook can
-/// always send. Each request occupies a blocking thread.
-const PROVIDER_WEBHOOK_CONCURRENCY: usize = 128;
+/// always send.
+const PROVIDER_WEBHOOK_CONCURRENCY: usize = 256;
 /// The same for the webhooks of all accounts.
 const TOTAL_CUSTOMER_WEBHOOK_CONCURRENCY: usize = 64;
 /// The part of [`TOTAL_CUSTOMER_WEBHOOK_CONCURRENCY`] that the webhooks of one account may use.
 const WEBHOOK_CONCURRENCY_PER_ACCOUNT: usize = 16;
-/// The interval for checking whether a retry is due, a webhook has changed, or its delivery has moved to another node.
+/// The interval for checking whether a retry is due, a webhook has changed, or its delivery has moved to another node,
+/// and for announcing the webhooks' positions.
 const WEBHOOK_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The most events read at a time.
 const WEBHOOK_PAGE_EVENTS: usize = 250;
@@ -64,7 +66,10 @@ pub(crate) async fn supervise(events: &Arc<Events>) {
         }
         events.lags.lock().retain(|name, _| running.contains_key(name));
         events.attempts.retain(|name| all.iter().any(|webhook| *webhook.name == *name));
-        tokio::time::sleep(WEBHOOK_CHECK_INTERVAL).await;
+        if events.has_unannounced_deliveries.swap(false, Ordering::Relaxed) {
+            events.announcements.send_replace(());
+        }
+        tokio::time::sleep(supervise::until_tick(WEBHOOK_CHECK_INTERVAL)).await;
     }
 }
 
@@ -128,7 +133,7 @@ impl WebhookSender {
                 Some(finished) = self.requests.join_next() => Some(finished),
                 _ = changed.changed() => None,
                 () = std::future::ready(()), if has_more => None,
-                () = tokio::time::sleep(WEBHOOK_CHECK_INTERVAL) => None,
+                () = tokio::time::sleep(supervise::until_tick(WEBHOOK_CHECK_INTERVAL)) => None,
             };
             while let Some(result) = finished.take().or_else(|| self.requests.try_join_next()) {
                 // A request panicked. The supervisor starts over from the stored position.
@@ -157,7 +162,7 @@ impl WebhookSender {
         if self.window.room() < WEBHOOK_PAGE_EVENTS || !self.events.log.heads().0.iter().any(is_behind) {
             return Ok(false);
         }
-        match self.events.blocking(move |events| events.log.read(&cursor, WEBHOOK_PAGE_EVENTS)).await? {
+        match self.events.read(cursor, WEBHOOK_PAGE_EVENTS).await? {
             ReadResult::Gap(until) => {
                 tracing::error!(
                     webhook = &*self.webhook.name,
@@ -175,7 +180,7 @@ impl WebhookSender {
                 let has_more = entries.len() == WEBHOOK_PAGE_EVENTS;
                 for entry in entries {
                     self.read.advance(&entry.origin, entry.sequence);
-                    let Some(shown) = self.filter.shown(&entry.event).map(str::to_owned) else { continue };
+                    let Some(view) = self.filter.view(&entry.event) else { continue };
                     let before = Cursor([(entry.origin, entry.sequence - 1)].into());
                     let stored = primitives::clock::Wall(entry.sequence / 1000);
                     let subject = entry.event.subject.clone();
@@ -183,7 +188,7 @@ impl WebhookSender {
                         before,
                         subject,
                         stored,
-                        WebhookPayload::Event { event: entry.event, shown },
+                        WebhookPayload::Event { event: entry.event, view },
                     ));
                 }
                 Ok(has_more)
@@ -219,8 +224,11 @@ impl WebhookSender {
     /// event.
     fn report(&self) {
         let (name, position) = (&*self.webhook.name, self.window.delivered(&self.read));
-        if let Some(delivered) = self.events.log.subscriptions().delivered.get_mut(name) {
+        if let Some(delivered) = self.events.log.subscriptions().delivered.get_mut(name)
+            && !delivered.covers(&position)
+        {
             delivered.merge(&position);
+            self.events.has_unannounced_deliveries.store(true, Ordering::Relaxed);
         }
         self.events.lags.lock().insert(name.to_owned(), self.window.lag(supervise::now().wall));
     }
@@ -235,17 +243,17 @@ async fn send(
     payload: &WebhookPayload,
     attempt: u32,
 ) -> (WebhookAttempt, Option<Duration>) {
-    let slot = slots.acquire(webhook.account.as_deref()).await;
+    let _slot = slots.acquire(webhook.account.as_deref()).await;
     let message = match payload {
         WebhookPayload::Gap(message) => message.clone(),
-        WebhookPayload::Event { event, shown } => {
-            event.message(shown, |all, shown, at| events.cluster.redacted(all, shown, at))
+        WebhookPayload::Event { event, view } => {
+            event.message(view, |all, shown, at| events.cluster.redacted(all, shown, at))
         }
     };
     let (at, began) = (supervise::now().wall, Instant::now());
     let key = webhook.secret.as_ref().map_or(&[][..], schema::WebhookSecret::key);
     let headers = post::signed_headers(key, &message, at.0 / 1000);
-    let response = client.post_holding(slot, headers, message.body).await;
+    let response = client.send(headers, message.body).await;
     let retry_after = response.as_ref().ok().and_then(|response| response.retry_after);
     let attempt = WebhookAttempt {
         webhook: webhook.name.to_string(),
@@ -277,11 +285,13 @@ mod tests {
         );
         let mut saturate = |account: Option<&str>| {
             let (capacity, before) = (WebhookRequestSlots::new(Arc::clone(&shared)), held.len());
-            held.extend((0..window::CONCURRENCY_PER_WEBHOOK).filter_map(|_| capacity.acquire(account).now_or_never()));
+            held.extend(
+                (0..window::INITIAL_WEBHOOK_CONCURRENCY).filter_map(|_| capacity.acquire(account).now_or_never()),
+            );
             held.len() - before
         };
         assert_eq!((0..12).map(|_| saturate(Some("slow"))).sum::<usize>(), 12 + WEBHOOK_CONCURRENCY_PER_ACCOUNT);
         assert_eq!(["a", "b", "c", "d", "e"].map(|account| saturate(Some(account))), [16, 16, 16, 4, 1]);
-        assert_eq!(saturate(None), window::CONCURRENCY_PER_WEBHOOK);
+        assert_eq!(saturate(None), window::INITIAL_WEBHOOK_CONCURRENCY);
     }
 }

@@ -13,7 +13,7 @@
 //! still splits a huge page that is partly reused before the purge.
 //!
 //! Each thread has its own mimalloc pages for every block size, and in huge pages all of them are resident: about 3 MB
-//! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads. These threads therefore use
+//! per thread. A burst of requests or a slow disk can start hundreds of blocking threads. These threads therefore use
 //! the system allocator for all blocks ([`runtime`]), as does [`bulk`] work. So do the threads of background services
 //! ([`configure`]), which work in bursts.
 //!
@@ -48,8 +48,8 @@ const MMAP_THRESHOLD_BYTES: c_int = 128 << 10;
 
 /// An idle blocking thread ends after this time, which frees its stack and its cache of glibc blocks. tokio gives jobs
 /// to the idle threads in turn, so the pool shrinks only to the number of jobs in this time; with the default of 10 s,
-/// light traffic keeps all threads of the largest burst. It exceeds the webhooks' 200 ms cycle, which then reuses them.
-const BLOCKING_THREAD_IDLE_TIMEOUT: Duration = Duration::from_millis(250);
+/// light traffic keeps all threads of the largest burst. Jobs that run every second reuse their thread.
+const BLOCKING_THREAD_IDLE_TIMEOUT: Duration = Duration::from_millis(1_250);
 
 /// The index of `mi_option_allow_thp` in `mimalloc.h`; the crate names only older options.
 const MIMALLOC_HUGE_PAGES_OPTION: c_int = 43;
@@ -266,7 +266,7 @@ mod tests {
     #[test]
     fn the_threads_of_a_burst_end_under_light_traffic() {
         const BURST_THREADS: usize = 64;
-        const JOB_INTERVAL: Duration = Duration::from_millis(20);
+        const JOB_INTERVAL: Duration = Duration::from_millis(100);
         let (stopping, stops) = mpsc::channel();
         let runtime = runtime().worker_threads(1).on_thread_stop(move || _ = stopping.send(())).build().unwrap();
         let all_started = Arc::new(Barrier::new(BURST_THREADS + 1));

@@ -3,6 +3,7 @@
 //! Failure detection and shard ownership are decided by the mesh, and takeovers by [`crate::takeover`]. A call never
 //! waits here beyond its timeout: without a responding standby, it continues unreplicated and is counted.
 
+mod delta;
 pub(crate) mod host;
 mod releases;
 mod replica;

@@ -7,7 +7,7 @@ use schema::{E164, LookupResult, LookupServer};
 use serde_json::Value;
 
 /// The most bytes of a response's body.
-pub const MAX_BODY_BYTES: u64 = 64 << 10;
+pub const MAX_BODY_BYTES: usize = 64 << 10;
 
 /// The URL to request. Numbers are written as digits with the country code, without `+`.
 #[must_use]

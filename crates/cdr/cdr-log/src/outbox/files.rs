@@ -8,6 +8,7 @@ use crate::finished_row::{FinishedRow, OriginNode};
 use crate::log::CSV_READER_NAME;
 use crate::op::{KeyValueBatch, row_key};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Maximum rows per file.
@@ -130,7 +131,7 @@ impl Outbox {
         self.state().write(intent)?;
         self.force()?;
         std::fs::create_dir_all(self.folder()).map_err(failed)?;
-        let rows = batch.rows.iter().inspect(|_| pace.step());
+        let rows = batch.rows.iter().map(Arc::as_ref).inspect(|_| pace.step());
         let own = OriginNode { node: (*self.options.node).into(), site: (*self.options.site).into() };
         csv_file::write(&self.folder().join(&name), &own, rows).map_err(failed)?;
         if let Some(id) = csv_file::id(&name) {
@@ -148,17 +149,18 @@ impl Outbox {
         pace: &mut ExportThrottle,
     ) -> Result<Option<CsvFileRows>, Error> {
         let (mut rows, mut strange) = (None::<CsvFileRows>, Vec::new());
-        self.read(reader, bound, |number, value| {
+        self.read(reader, bound, |row| {
+            let number = row.number;
             let rows = rows.get_or_insert_with(|| CsvFileRows { first: number, last: number, rows: Vec::new() });
             if rows.rows.len() == MAX_CSV_FILE_ROWS {
                 return false;
             }
             rows.last = number;
             pace.step();
-            match FinishedRow::read(value) {
+            match row.decode() {
                 Ok(found) if found.row.extension.is_exported => {}
-                Ok(row) => rows.rows.push(row),
-                Err(error) => strange.push((number, value.to_vec(), error)),
+                Ok(found) => rows.rows.push(Arc::clone(found)),
+                Err(error) => strange.push((number, row.bytes.clone(), error.to_string())),
             }
             true
         })?;
@@ -187,7 +189,7 @@ impl OutboxState {
 struct CsvFileRows {
     first: u64,
     last: u64,
-    rows: Vec<FinishedRow>,
+    rows: Vec<Arc<FinishedRow>>,
 }
 
 /// Limits the export's CPU use. Thousands of rows at once would delay calls long enough to cause retransmissions.

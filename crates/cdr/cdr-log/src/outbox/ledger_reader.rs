@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::finished_row::FinishedRow;
 use crate::log::{cursor_key, number_of};
 use crate::op::{KeyValueBatch, row_key};
+use crate::recent_rows::LoggedRow;
 use call_record::CdrRow;
 use ledger::credit::{Day, Money, NodeRun};
 use ledger::{BundleUsage, BundleUsageSums, DailyCallCharge};
@@ -190,9 +191,11 @@ impl Outbox {
             let Some(rows) = self.state().booked.overtaken.first().cloned() else { return Ok(()) };
             let mut unposted = Vec::new();
             self.force()?;
-            self.read(&mut ReaderCursor::at(rows.start), rows.end, |_, value| {
+            self.read(&mut ReaderCursor::at(rows.start), rows.end, |row| {
                 unposted.extend(
-                    FinishedRow::read(value).ok().filter(|it| crate::finished_row::is_priced(&it.row) && !it.is_booked),
+                    FinishedRow::read(&row.bytes)
+                        .ok()
+                        .filter(|it| crate::finished_row::is_priced(&it.row) && !it.is_booked),
                 );
                 true
             })?;
@@ -246,15 +249,15 @@ impl Outbox {
         let (mut sums, mut rows, mut pace) =
             (BTreeMap::<(Name, Option<NodeRun>, Day), Money>::new(), 0, ExportThrottle::steady());
         let mut usage = BundleUsageSums::default();
-        let mut take = |number: u64, value: &[u8]| {
+        let mut take = |row: &LoggedRow| {
             if rows == MAX_ROWS_PER_LEDGER_POSTING || sums.len() + usage.count() >= MAX_ACCOUNT_TOTALS_PER_POSTING {
                 return false;
             }
             rows += 1;
             pace.step();
             // The export quarantines unreadable rows.
-            if let Some(found) = FinishedRow::read(value).ok().filter(|found| !found.is_booked) {
-                let run = own.is_own(number).then_some(run);
+            if let Some(found) = row.decode().ok().filter(|found| !found.is_booked) {
+                let run = own.is_own(row.number).then_some(run);
                 let mut add = |account, day, amount| *sums.entry((account, run, day)).or_default() += amount;
                 scale(&found.row, &mut add, &mut usage);
             }

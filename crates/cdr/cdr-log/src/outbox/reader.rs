@@ -9,7 +9,9 @@ use super::{Outbox, OutboxState};
 use crate::error::{Error, failed};
 use crate::log::{EntryIter, SEGMENT_HEADER, cursor_key};
 use crate::op::{KeyValueBatch, KeyValueOpRef};
+use crate::recent_rows::LoggedRow;
 use std::io;
+use std::sync::Arc;
 
 /// Bytes read from a segment at a time, unless one entry is longer.
 #[cfg(not(test))]
@@ -63,7 +65,9 @@ impl OutboxState {
     /// reader resumes from there even after a crash.
     pub(crate) fn pass(&mut self, reader: &str, next: u64, mut batch: KeyValueBatch) -> Result<(), Error> {
         batch.put(cursor_key(reader), next.to_be_bytes());
-        self.write(batch)
+        self.write(batch)?;
+        self.log.release_recent_rows();
+        Ok(())
     }
 }
 
@@ -72,18 +76,50 @@ impl Outbox {
     /// withdrawn. Those rows are synced to disk. If `waits` is set, they have also been replicated or have waited too
     /// long for that.
     pub(crate) fn visible(&self, waits: bool) -> Result<u64, Error> {
-        let bound = {
+        let (bound, synced) = {
             let state = self.state();
-
             let copied = if waits { state.lag.bound(supervise::now().mono) } else { u64::MAX };
-            copied.min(state.log.next_row())
+            (copied.min(state.log.next_row()), state.log.synced_rows())
         };
-        self.force()?;
+        if synced < bound {
+            self.force()?;
+        }
         Ok(bound)
+    }
+
+    /// As [`Self::visible`] with `waits`, for a frequent reader, which leaves all syncing to the group sync.
+    pub(crate) fn committed(&self) -> u64 {
+        let state = self.state();
+        state.lag.bound(supervise::now().mono).min(state.log.synced_rows())
     }
 
     /// Reads a reader's unread finished rows below `bound`, until `take` declines one.
     pub(crate) fn read(
+        &self,
+        reader: &mut ReaderCursor,
+        bound: u64,
+        mut take: impl FnMut(&LoggedRow) -> bool,
+    ) -> Result<(), Error> {
+        let Some(rows) = self.recent_rows(reader.next, bound) else {
+            return self.read_segments(reader, bound, |number, value| take(&LoggedRow::new(number, value.to_vec())));
+        };
+        for (row, is_withdrawn) in rows {
+            if !is_withdrawn && !take(&row) {
+                break;
+            }
+            reader.next = row.number + 1;
+        }
+        Ok(())
+    }
+
+    /// The rows from `first` and below `bound`, and whether each is withdrawn; `None` unless all are in memory.
+    fn recent_rows(&self, first: u64, bound: u64) -> Option<Vec<(Arc<LoggedRow>, bool)>> {
+        let state = self.state();
+        let rows = state.log.recent_rows.from(first)?.take_while(|row| row.number < bound);
+        Some(rows.map(|row| (Arc::clone(row), state.log.withdrawn().contains(&row.number))).collect())
+    }
+
+    fn read_segments(
         &self,
         reader: &mut ReaderCursor,
         bound: u64,

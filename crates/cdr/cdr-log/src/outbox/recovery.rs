@@ -57,8 +57,8 @@ impl Outbox {
     fn finished_names(&self) -> Result<FxHashSet<OpenRowId>, Error> {
         let mut names = FxHashSet::default();
         self.writer.write_pending();
-        self.read(&mut ReaderCursor::at(0), u64::MAX, |_, value| {
-            names.extend(postcard::from_bytes::<CdrRow>(value).ok().map(|row| name_of(&row)));
+        self.read(&mut ReaderCursor::at(0), u64::MAX, |row| {
+            names.extend(postcard::from_bytes::<CdrRow>(&row.bytes).ok().map(|row| name_of(&row)));
             true
         })?;
         Ok(names)

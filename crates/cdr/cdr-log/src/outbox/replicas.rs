@@ -232,10 +232,15 @@ impl OutboxState {
             return Ok((known, false));
         }
         let copy = ReplicaInfo { mark: part.mark, alive: part.alive, rows: part.rows, origin, is_taken: false };
+        let has_rows = !part.changes.is_empty();
         let mut batch = KeyValueBatch::default();
         batch.0.extend(part.changes.into_iter().map(|op| op.under(&copy_key(node))));
         batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(failed)?);
-        self.write(batch)?;
+        if has_rows {
+            self.write_before_sync(batch)?;
+        } else {
+            self.write(batch)?;
+        }
         self.kept.copies.insert(node, copy);
         Ok((Some(part.mark), true))
     }

@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 const MAX_WRITE_WAIT: Duration = Duration::from_millis(10);
 /// After a write that took longer, no call waits for the next one. A write to the page cache takes microseconds.
 const SLOW_WRITE_THRESHOLD: Duration = Duration::from_millis(2);
-/// After a write, entries for which no call waits are collected for this long, which saves a busy node wake-ups.
+/// If entries arrive during a write and no call waits for them, more are collected for this long, which saves a busy
+/// node wake-ups.
 const WRITE_GROUPING_DELAY: Duration = Duration::from_millis(1);
 
 /// The writer's part of the outbox's state.
@@ -43,6 +44,14 @@ impl WriterState {
 }
 
 impl OutboxState {
+    /// Appends entries that may wait for the next write or group sync.
+    pub(super) fn without_waking_writer<T>(&mut self, append: impl FnOnce(&mut Self) -> T) -> T {
+        let was_idle = std::mem::take(&mut self.writer.is_idle);
+        let result = append(self);
+        self.writer.is_idle = was_idle;
+        result
+    }
+
     /// Has the pending entries written soon.
     pub(super) fn start_writing(&mut self) {
         let Some(memory) = &self.writer.memory else {
@@ -90,7 +99,7 @@ impl SegmentWriter {
     fn wait_for_entries(&self) -> bool {
         let mut state = self.state.lock();
         let wake = Arc::clone(&state.writer.wake);
-        if !state.writer.is_awaited {
+        if !state.writer.is_awaited && state.log.has_pending_write() {
             wake.wait_for(&mut state, WRITE_GROUPING_DELAY);
         }
         while !state.log.has_pending_write() && !state.writer.is_stopped {

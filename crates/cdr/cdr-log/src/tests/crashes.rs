@@ -150,8 +150,8 @@ impl World {
     fn read(&mut self, rows: usize) {
         let Ok(bound) = self.outbox.visible(true) else { return };
         let (mut count, read) = (0, &mut self.read);
-        let done = self.outbox.read(&mut self.reader, bound, |_, value| {
-            let row = FinishedRow::read(value).expect("a row").row;
+        let done = self.outbox.read(&mut self.reader, bound, |logged| {
+            let row = &logged.decode().expect("a row").row;
             if count < rows {
                 read.insert(format!("{}-{} {}", row.call, row.attempt, row.reason), row.duration_ms);
             }

@@ -206,7 +206,7 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
         let reader = scope.spawn(|| {
             for _ in 0..100 {
                 let (mut reader, mut rows) = (ReaderCursor::at(outbox.state().passed_by_files()), Vec::new());
-                let read = outbox.read(&mut reader, ROWS, |number, _| {
+                let read = outbox.read(&mut reader, ROWS, |&crate::recent_rows::LoggedRow { number, .. }| {
                     rows.push(number);
                     true
                 });

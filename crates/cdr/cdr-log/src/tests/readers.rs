@@ -10,9 +10,9 @@ const OTHER_READER: &str = "other";
 /// The calls of the rows that this reader gets now, as it would store them elsewhere.
 fn read(outbox: &Outbox, reader: &mut ReaderCursor, limit: usize) -> Vec<u64> {
     let (bound, mut calls) = (outbox.visible(true).expect("there"), Vec::new());
-    let read = outbox.read(reader, bound, |_, value| {
+    let read = outbox.read(reader, bound, |row| {
         let fits = calls.len() < limit;
-        calls.extend(fits.then(|| FinishedRow::read(value).expect("a row").row.call.call));
+        calls.extend(fits.then(|| row.decode().expect("a row").row.call.call));
         fits
     });
     read.expect("reads");

@@ -73,8 +73,8 @@ fn own(outbox: &Outbox) -> Vec<(Vec<u8>, Vec<u8>)> {
         let open: Vec<_> = open.map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
         (open, state.passed_by_files())
     };
-    let finished = outbox.read(&mut ReaderCursor::at(passed), u64::MAX, |number, value| {
-        rows.push((row_key(number).to_vec(), value.to_vec()));
+    let finished = outbox.read(&mut ReaderCursor::at(passed), u64::MAX, |row| {
+        rows.push((row_key(row.number).to_vec(), row.bytes.clone()));
         true
     });
     finished.expect("reads");
@@ -520,7 +520,8 @@ fn successor_derives_events_from_exported_rows_that_were_not_committed() {
     let (page, _) = theirs.state().page_of(NODE, b"r", b"r").expect("reads");
 
     theirs.state().take_over(&copy, page, &crate::removed_nodes::RemovedNodeOpenRowKeys::default()).expect("moved");
-    let ids: Vec<_> = successor.read(10).expect("reads").iter().map(|row| row["id"].clone()).collect();
+    theirs.sync().expect("the group sync");
+    let ids: Vec<_> = successor.read(10).expect("reads").iter().map(|row| row.id().to_owned()).collect();
     assert_eq!(ids, [2, 3, 4].map(|call| format!("{}-1", row(call, 1).call)));
     consumer.close().expect("closes");
     assert_eq!(ours.state().size(), 0);

@@ -5,10 +5,10 @@
 
 use crate::authorisation::check_protocol;
 use crate::backoff::RECONNECT_BACKOFF;
-use crate::connections::{GrpcClient, OutboundConnection, TrafficClass};
+use crate::connections::{CALLS_CONNECTION_MIN_PROTOCOL, GrpcClient, OutboundConnection, TrafficClass};
 use crate::core::{SharedState, count_refused};
 use crate::event::ControlLoopEvent;
-use crate::link::{LinkSession, PeerLink};
+use crate::link::{LinkSession, ParcelStream, PeerLink};
 use crate::proto::{
     ControlReply, ControlRequest, HelloRequest, Identity, PROTOCOL_VERSION, ParcelReply, ParcelRequest, control_reply,
     control_request, parcel_reply, parcel_request,
@@ -18,6 +18,9 @@ use placement::NodeId;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tonic::{Code, Status, Streaming};
 
 /// The timeout for the hello and for opening a stream.
@@ -62,14 +65,14 @@ async fn session(core: &Arc<SharedState>, link: &PeerLink) -> String {
         Ok(opened) => opened,
         Err(why) => return why,
     };
-    let OpenedLinkSession { session, control, messages, peer } = opened;
+    let OpenedLinkSession { session, control, mut parcels, peer } = opened;
     // The failure that ended the previous session may have left the bulk connection stalled.
     core.connections.reset_bulk(link.node);
     link.open(Arc::clone(&session));
     let _protocol = core.connections.use_protocol(link.node, link.protocol());
     tokio::select! {
         ended = read_control(core, link.node, peer, control) => explain(ended),
-        ended = read_messages(&session, messages) => explain(ended),
+        Some(ended) = parcels.join_next() => ended.unwrap_or_else(|error| error.to_string()),
         () = session.stuck.notified() => "the other node does not read the heartbeats sent to it".to_owned(),
         never = run_bulk_connection(core, link.node) => match never {},
     }
@@ -92,7 +95,8 @@ fn explain(ended: Result<(), Status>) -> String {
 struct OpenedLinkSession {
     session: Arc<LinkSession>,
     control: Streaming<ControlReply>,
-    messages: Streaming<ParcelReply>,
+    /// The task that keeps the stream of parcels open, and returns why it no longer can.
+    parcels: JoinSet<String>,
     /// The other node's incarnation, which identifies its current period of membership.
     peer: u64,
 }
@@ -104,16 +108,67 @@ async fn open(core: &Arc<SharedState>, link: &PeerLink) -> Result<OpenedLinkSess
     let (control, outgoing) = queue::queue(CONTROL_QUEUE_LIMIT);
     let opening = control_request::Frame::Opening(core.connections.identity());
     let _fits = control.push(ControlRequest { frame: Some(opening) }, 0);
+    let protocol = peer.protocol.min(PROTOCOL_VERSION);
+    let session = Arc::new(LinkSession::new(control, protocol));
+
+    let (opened, is_open) = oneshot::channel();
+    let traffic = if protocol >= CALLS_CONNECTION_MIN_PROTOCOL { TrafficClass::Calls } else { TrafficClass::Urgent };
+    let carrier = ParcelCarrier { core: Arc::clone(core), session: Arc::clone(&session), node: link.node, traffic };
+    let mut parcels = JoinSet::new();
+    parcels.spawn_on(carrier.run(opened), &core.calls_runtime());
+
     let asked = client.control(outgoing);
     let asked = async { asked.await.inspect_err(|status| notice_disowned(core, status)) };
     let control_in = in_time(&connection, asked).await?;
-    let (messages, outgoing) = queue::queue(MESSAGE_QUEUE_LIMIT);
-    let opening = parcel_request::Frame::Opening(core.connections.identity());
-    let _fits = messages.push(ParcelRequest { frame: Some(opening), ..ParcelRequest::default() }, 0);
-    let messages_in = in_time(&connection, client.parcels(outgoing)).await?;
-    let protocol = peer.protocol.min(PROTOCOL_VERSION);
-    let session = Arc::new(LinkSession::new(control, messages, protocol));
-    Ok(OpenedLinkSession { session, control: control_in, messages: messages_in, peer: peer.incarnation })
+    if is_open.await.is_err() {
+        return Err(parcels.join_next().await.and_then(Result::ok).unwrap_or_default());
+    }
+    Ok(OpenedLinkSession { session, control: control_in, parcels, peer: peer.incarnation })
+}
+
+/// Runs a session's stream of parcels on the runtime that handles calls.
+struct ParcelCarrier {
+    core: Arc<SharedState>,
+    session: Arc<LinkSession>,
+    node: NodeId,
+    traffic: TrafficClass,
+}
+
+impl ParcelCarrier {
+    /// Opens the stream, and reopens it whenever it ends, which heartbeats and leases do not notice. Returns why it
+    /// cannot be opened.
+    async fn run(self, opened: oneshot::Sender<()>) -> String {
+        let mut opened = Some(opened);
+        loop {
+            let began = Instant::now();
+            let (stream, replies) = match self.open().await {
+                Ok(open) => open,
+                Err(why) => return why,
+            };
+            self.session.set_parcel_stream(Some(Arc::clone(&stream)));
+            if let Some(opened) = opened.take() {
+                let _ = opened.send(());
+            }
+            let ended = explain(read_messages(&stream, replies).await);
+            self.session.set_parcel_stream(None);
+            // The link's backoff paces a node that keeps closing the stream.
+            if began.elapsed() < LINK_OPEN_TIMEOUT {
+                return ended;
+            }
+        }
+    }
+
+    async fn open(&self) -> Result<(Arc<ParcelStream>, Streaming<ParcelReply>), String> {
+        let connections = &self.core.connections;
+        // Whatever ended the last stream may have left its connection stalled.
+        connections.reset_calls(self.node);
+        let connection = connections.to(self.node, "", self.traffic).map_err(|error| error.to_string())?;
+        let (queue, outgoing) = queue::queue(MESSAGE_QUEUE_LIMIT);
+        let opening = parcel_request::Frame::Opening(connections.identity());
+        let _fits = queue.push(ParcelRequest { frame: Some(opening), ..ParcelRequest::default() }, 0);
+        let replies = in_time(&connection, connection.client.clone().parcels(outgoing)).await?;
+        Ok((Arc::new(ParcelStream::new(queue)), replies))
+    }
 }
 
 /// Reports to the control loop that a peer does not recognise this node. A node that was removed while stalled gets no
@@ -172,10 +227,10 @@ async fn read_control(
     Ok(())
 }
 
-async fn read_messages(session: &LinkSession, mut messages: Streaming<ParcelReply>) -> Result<(), Status> {
+async fn read_messages(stream: &ParcelStream, mut messages: Streaming<ParcelReply>) -> Result<(), Status> {
     while let Some(reply) = messages.message().await? {
         match reply.frame {
-            Some(parcel_reply::Frame::Answer(answer)) => session.answered(answer),
+            Some(parcel_reply::Frame::Answer(answer)) => stream.answered(answer),
             Some(parcel_reply::Frame::Opening(_)) => {}
             None => count_refused("unknown_frame"),
         }

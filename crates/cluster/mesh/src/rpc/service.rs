@@ -3,7 +3,6 @@
 use super::client::send;
 use super::codec::RawCodec;
 use super::{RPC_REJECTED_STATUS_CODE, SENDER_METADATA_KEY};
-use crate::RpcResult;
 use crate::authorisation::{RequestKind, admit, admit_tool, certificate, refused};
 use crate::core::{SharedState, count_refused};
 use crate::forward::{self, ForwardingDecision};
@@ -16,7 +15,6 @@ use prost::Message as _;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use tokio::sync::oneshot;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, http};
 use tonic::server::{Grpc, UnaryService};
@@ -81,7 +79,7 @@ async fn serve(core: Arc<SharedState>, method: GrpcMethod, request: Request<Byte
     let onward = check(&core, method, &request)?;
     let body = request.into_inner();
     let result = match onward {
-        None => deliver(&core, method, body).await,
+        None => core.deliver_rpc(method, body).await,
         Some((envelope, ends)) => {
             let timeout = forward::timeout(ends);
             let sent = core.link(ends.to).and_then(|link| send(&core, &link, envelope, (method, body), timeout).ok());
@@ -124,14 +122,4 @@ fn check(
 fn refusal(reason: &'static str) -> Status {
     count_refused(reason);
     Status::failed_precondition(format!("the sender or route in `{SENDER_METADATA_KEY}` is rejected: {reason}"))
-}
-
-/// Passes a request to this node's receiver, whose tasks stay off the mesh's runtime.
-pub(crate) async fn deliver(core: &SharedState, method: GrpcMethod, request: Bytes) -> RpcResult {
-    let (reply, result) = oneshot::channel();
-    {
-        let _entered = core.receiver_runtime.as_ref().map(tokio::runtime::Handle::enter);
-        core.receiver.call(method, request, reply);
-    }
-    result.await.unwrap_or_else(|_| Err("is not accepting queries yet".to_owned()))
 }

@@ -8,7 +8,7 @@ mod trunks;
 use super::Control;
 use super::local::LocalResponder;
 use super::node_query::{EVENTS_QUERY_MIN_PROTOCOL, MAX_NODE_REPLY_PAGE_BYTES, NodeQuery, NodeReply, Page};
-use super::peers::{PeerReplies, Peers};
+use super::peers::{PEER_REPLY_TIMEOUT, PeerReplies, Peers};
 use crate::storage::policy::StoragePolicy;
 use api::{Deliveries, Delivery, DeliveryFilter, Problem, show_time};
 use events::{Events, ReplicationReply, Request, WebhookAttempt};
@@ -66,7 +66,13 @@ impl events::ClusterAccess for EventLogClusterAdapter {
         Box::pin(async move {
             let member = self.parts.cluster.replicated().member(node)?.clone();
             let read = |answer| if let NodeReply::Events { reply } = answer { Some(reply) } else { None };
-            self.peers.one(&member, &NodeQuery::Events { request }, read).await.ok()
+            let timeout = request.wait() + PEER_REPLY_TIMEOUT;
+            let question = NodeQuery::Events { request };
+            tokio::select! {
+                reply = self.peers.one_within(&member, &question, read, timeout) => reply.ok(),
+                // Its events must then be copied from the nodes that have more of them.
+                () = self.peers.await_death(node) => None,
+            }
         })
     }
 

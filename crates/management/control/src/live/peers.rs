@@ -14,7 +14,7 @@ use switch::Components;
 use tokio::time::Instant;
 
 /// The timeout for each reply from another node, which allows several round trips around the world.
-const PEER_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const PEER_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for fetching all pages of a listing from one node.
 const PEER_LISTING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -143,6 +143,12 @@ impl Peers {
         others
     }
 
+    /// Waits until a node is considered dead.
+    pub(super) async fn await_death(&self, node: NodeId) {
+        let Some(mut changes) = self.parts.cluster.mesh().map(mesh::Handle::watch) else { return };
+        while !self.is_dead(node) && changes.changed().await.is_ok() {}
+    }
+
     /// Whether the inter-node transport (mesh) considers a node dead, so that queries need not wait for it.
     fn is_dead(&self, node: NodeId) -> bool {
         let peers = self.parts.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
@@ -161,7 +167,12 @@ pub(super) async fn exchange(
     if mesh.has_rpcs(node)
         && let Some((method, request)) = question.clone().into_message().map(|it| (it.method(), it.encode()))
     {
-        return Ok(match mesh.call(node, method, request, timeout).await? {
+        let result = if is_call_traffic(question) {
+            mesh.call_on_stream(node, method, request, timeout).await?
+        } else {
+            mesh.call(node, method, request, timeout).await?
+        };
+        return Ok(match result {
             Ok(reply) => NodeReply::decode(method, reply),
             Err(why) => Some(NodeReply::Refused { why }),
         });
@@ -169,6 +180,14 @@ pub(super) async fn exchange(
     let body = legacy::query::encode(question).ok_or(mesh::Error::Unreachable(node))?;
     let reply = mesh.ask(node, NodeMessage { kind: MessageKind::Query, body }, timeout).await?;
     Ok(legacy::query::decode(&reply))
+}
+
+/// Whether a query is small and is made for every batch of calls.
+fn is_call_traffic(question: &NodeQuery) -> bool {
+    match question {
+        NodeQuery::Events { request } => !request.wait().is_zero(),
+        other => matches!(other, NodeQuery::Fraud { .. }),
+    }
 }
 
 /// Whether a query applies to a member. A witness gets only status queries and, because it may become leader, the

@@ -39,8 +39,12 @@ pub(super) struct QueryDispatcher<R> {
 
 impl<R: QueryResponder> QueryDispatcher<R> {
     pub(super) fn new(responder: Arc<R>) -> Self {
-        let permits =
-            GrpcMethod::ALL.iter().map(|method| (*method, Arc::new(Semaphore::new(MAX_QUERIES_PER_METHOD)))).collect();
+        let limit = |method| {
+            // Every other node keeps a request for events waiting.
+            let waiting = if method == GrpcMethod::PollEvents { placement::MAX_MEMBERS } else { 0 };
+            (method, Arc::new(Semaphore::new(MAX_QUERIES_PER_METHOD + waiting)))
+        };
+        let permits = GrpcMethod::ALL.iter().copied().map(limit).collect();
         Self { responder, permits: Arc::new(permits), decoding: Arc::new(Semaphore::new(MAX_UNDECODED_QUERIES)) }
     }
 

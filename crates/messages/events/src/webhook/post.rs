@@ -2,17 +2,16 @@
 
 use crate::event::SubscriberMessage;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use net::http::basic_credentials;
+use net::http::pool::{HttpPool, HttpRequest};
 use primitives::clock::Wall;
 use ring::hmac;
-use std::io::Read as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for a whole request.
 const WEBHOOK_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The most bytes read of a response. Reading it to its end lets the connection be reused.
-const MAX_WEBHOOK_RESPONSE_BYTES: u64 = 64 << 10;
+const MAX_WEBHOOK_RESPONSE_BYTES: usize = 64 << 10;
 
 type Headers = Vec<(&'static str, String)>;
 
@@ -26,7 +25,7 @@ pub(crate) struct WebhookResponse {
 /// Posts JSON to one URL. It follows no redirect and uses no proxy, since the operator has approved only that URL.
 #[derive(Clone)]
 pub struct JsonPostClient {
-    agent: ureq::Agent,
+    connections: HttpPool,
     url: Arc<str>,
 }
 
@@ -34,9 +33,7 @@ impl JsonPostClient {
     /// A client that trusts the system's and the node's private CAs.
     #[must_use]
     pub fn new(url: &str) -> Self {
-        let config = net::http::config(WEBHOOK_REQUEST_TIMEOUT)
-            .max_idle_connections_per_host(super::window::CONCURRENCY_PER_WEBHOOK);
-        Self { agent: net::http::client(config, None), url: url.into() }
+        Self { connections: HttpPool::new(WEBHOOK_REQUEST_TIMEOUT, None), url: url.into() }
     }
 
     /// Posts an unsigned body.
@@ -44,33 +41,21 @@ impl JsonPostClient {
     /// # Errors
     /// Returns the reason if there was no 2xx response.
     pub async fn post(&self, body: String) -> Result<(), String> {
-        accepted(self.post_holding((), Vec::new(), body).await)
+        accepted(self.send(Vec::new(), body).await)
     }
 
-    /// Posts a body and returns the response. The concurrency permit `slot` is held until the blocking thread
-    /// is free, even if the caller has gone.
-    pub(crate) async fn post_holding(
-        &self,
-        slot: impl Send + 'static,
-        mut headers: Headers,
-        body: String,
-    ) -> Result<WebhookResponse, String> {
-        let Self { agent, url } = self.clone();
-        headers.extend(basic_credentials(&url).map(|credentials| ("authorization", credentials)));
-        supervise::blocking(move || {
-            let request = agent.post(&*url).header("content-type", "application/json");
-            let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
-            let mut response = request.send(body).map_err(|error| error.to_string())?;
-            let _ = std::io::copy(
-                &mut response.body_mut().as_reader().take(MAX_WEBHOOK_RESPONSE_BYTES),
-                &mut std::io::sink(),
-            );
-            drop(slot);
-            let header = response.headers().get("retry-after").filter(|_| !response.status().is_success());
-            let retry_after = header.and_then(|value| delay(value.to_str().ok()?, supervise::now().wall));
-            Ok(WebhookResponse { status: response.status().as_u16(), retry_after })
-        })
-        .await
+    /// Posts a body and returns the response.
+    pub(crate) async fn send(&self, mut headers: Headers, body: String) -> Result<WebhookResponse, String> {
+        headers.push(("content-type", "application/json".to_owned()));
+        let request = HttpRequest::post(&self.url, body).with_headers(headers);
+        let mut response = self.connections.send(request).await.map_err(|error| error.to_string())?;
+        // The status decides, whatever happens to the body.
+        let _ = response.read_body(MAX_WEBHOOK_RESPONSE_BYTES).await;
+        let retry_after = match response.status {
+            200..300 => None,
+            _ => response.header("retry-after").and_then(|value| delay(value, supervise::now().wall)),
+        };
+        Ok(WebhookResponse { status: response.status, retry_after })
     }
 }
 
@@ -105,7 +90,7 @@ pub fn signed_headers(key: &[u8], message: &SubscriberMessage, timestamp: u64) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::Write as _;
+    use std::io::{Read as _, Write as _};
     use std::net::TcpListener;
 
     /// The example that the specification's reference libraries test with.

@@ -4,7 +4,7 @@
 
 use crate::EVENT_RETENTION;
 use crate::cursor::Cursor;
-use crate::event::{Event, SubscriberMessage};
+use crate::event::{Event, EventView, SubscriberMessage};
 use primitives::backoff::Backoff;
 use primitives::clock::{Instant, Now, Wall};
 use std::collections::{BTreeMap, HashSet};
@@ -13,8 +13,12 @@ use std::time::Duration;
 
 /// The most undelivered events in memory. Later ones wait in the log.
 const MAX_PENDING_WEBHOOK_EVENTS: usize = 1000;
-/// The most concurrent requests to one webhook.
-pub(super) const CONCURRENCY_PER_WEBHOOK: usize = 16;
+/// The most concurrent requests to a webhook that keeps up, or has just failed.
+pub(super) const INITIAL_WEBHOOK_CONCURRENCY: usize = 16;
+/// The most to one that has fallen behind. At 100 ms per request, it then gets 1,600 events per second.
+const MAX_WEBHOOK_CONCURRENCY: usize = 160;
+/// An event that is accepted later than this after it was stored permits one more concurrent request.
+const WEBHOOK_BACKLOG_AGE: Duration = Duration::from_secs(1);
 /// The delay before the first retry. It doubles with each further one.
 const INITIAL_WEBHOOK_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The longest delay between retries.
@@ -27,7 +31,7 @@ const WEBHOOK_THROTTLE_AFTER_FAILURES: u32 = 5;
 /// What to send. An event becomes a message for each attempt, because a number may have been erased since the last.
 pub(super) enum WebhookPayload {
     Gap(SubscriberMessage),
-    Event { event: Event, shown: String },
+    Event { event: Arc<Event>, view: EventView },
 }
 
 /// An undelivered event.
@@ -55,6 +59,8 @@ pub(super) struct WebhookDeliveryWindow {
     pending: BTreeMap<u64, PendingEvent>,
     pushed: u64,
     in_progress: usize,
+    /// The concurrent requests that are permitted beyond [`INITIAL_WEBHOOK_CONCURRENCY`].
+    extra_concurrency: usize,
     failures: u32,
     last_failure: Instant,
     paused_until: Instant,
@@ -88,16 +94,18 @@ impl WebhookDeliveryWindow {
         let allowed = if is_failing {
             usize::from(now >= self.last_failure + INITIAL_WEBHOOK_RETRY_DELAY)
         } else {
-            CONCURRENCY_PER_WEBHOOK
+            INITIAL_WEBHOOK_CONCURRENCY + self.extra_concurrency
         };
         let free = allowed.saturating_sub(self.in_progress);
+        if free == 0 {
+            return Vec::new();
+        }
         let mut subjects = HashSet::new();
         let first_of_subject = self.pending.iter().filter(|(_, pending)| subjects.insert(&pending.subject));
         let due =
             first_of_subject.filter_map(|(number, pending)| Some((pending.due.filter(|due| *due <= now)?, *number)));
         // Probing with the longest-waiting event finds one that the receiver accepts, if there is any.
-        let mut chosen: Vec<_> = if is_failing { due.min().into_iter().collect() } else { due.take(free).collect() };
-        chosen.truncate(free);
+        let chosen: Vec<_> = if is_failing { due.min().into_iter().collect() } else { due.take(free).collect() };
         self.in_progress += chosen.len();
         let start = |(_, number)| {
             let pending = self.pending.get_mut(&number)?;
@@ -113,8 +121,15 @@ impl WebhookDeliveryWindow {
         self.in_progress -= 1;
         if is_delivered {
             self.failures = 0;
+            if self.pending.is_empty() {
+                self.extra_concurrency = 0;
+            } else if age(pending.stored, now.wall) > WEBHOOK_BACKLOG_AGE {
+                self.extra_concurrency =
+                    (self.extra_concurrency + 1).min(MAX_WEBHOOK_CONCURRENCY - INITIAL_WEBHOOK_CONCURRENCY);
+            }
             return false;
         }
+        self.extra_concurrency /= 2;
         (self.failures, self.last_failure) = (self.failures.saturating_add(1), now.mono);
         if age(pending.stored, now.wall) >= EVENT_RETENTION {
             return true;
@@ -221,10 +236,24 @@ mod tests {
     fn failing_receiver_gets_one_request_per_second_until_it_accepts_one() {
         let mut window = window(0..100);
         let first = started(&mut window, 0);
-        assert_eq!(first.len(), CONCURRENCY_PER_WEBHOOK);
+        assert_eq!(first.len(), INITIAL_WEBHOOK_CONCURRENCY);
         first.into_iter().for_each(|number| assert!(!window.finish(number, false, at(0))));
         assert_eq!((started(&mut window, 0), started(&mut window, 1)), (vec![], vec![17]));
         window.finish(17, true, at(1));
-        assert_eq!(started(&mut window, 1).len(), CONCURRENCY_PER_WEBHOOK);
+        assert_eq!(started(&mut window, 1).len(), INITIAL_WEBHOOK_CONCURRENCY);
+    }
+
+    #[test]
+    fn concurrency_grows_only_with_a_backlog_and_falls_with_failures() {
+        let mut window = window(0..1_000);
+        let mut round = |second, failures: usize| {
+            let numbers = started(&mut window, second);
+            for (index, number) in numbers.iter().enumerate() {
+                window.finish(*number, index + failures < numbers.len(), at(second));
+            }
+            numbers.len()
+        };
+        assert_eq!([round(0, 0), round(0, 0)], [16, 16]);
+        assert_eq!([0, 0, 0, 0, 0, 2, 0].map(|failures| round(2, failures)), [16, 32, 64, 128, 160, 160, 52]);
     }
 }

@@ -70,7 +70,7 @@ impl NodeMessageHandler for MeshMessageReceiver {
             MessageKind::Records => reply.is_some_and(|reply| {
                 inside.calls.effects.records.receive(&*inside.calls, from, &message.body, |answer| reply.send(answer))
             }),
-            MessageKind::Unspecified => false,
+            MessageKind::Unspecified | MessageKind::Rpc => false,
             MessageKind::Auth => auth_events::receive(&inside.calls.contexts.auth, &message.body),
             MessageKind::Callbacks => inside.calls.effects.callbacks.receive(&message.body),
             MessageKind::Visit => visits::receive(&inside.calls, from, &message.body, reply).is_some(),

@@ -97,6 +97,12 @@ impl ReplicaStore {
                 ReplicaUpdateKind::State { .. } | ReplicaUpdateKind::Second { .. } => {
                     ReplicaEntry::read(what, sent).is_some_and(|entry| inside.keep(incarnation, call, entry))
                 }
+                ReplicaUpdateKind::Compressed(checkpoint) => {
+                    let stored = inside.incarnations.get(&incarnation).and_then(|calls| calls.get(&call));
+                    let update = super::delta::expand(&checkpoint, stored.map(|entry| &*entry.bytes));
+                    let entry = update.and_then(|update| ReplicaEntry::read(update, sent));
+                    entry.is_some_and(|entry| inside.keep(incarnation, call, entry))
+                }
                 ReplicaUpdateKind::Alive => {
                     let entry = inside.incarnations.get_mut(&incarnation).and_then(|calls| calls.get_mut(&call));
                     entry.is_some_and(|entry| {
@@ -252,7 +258,10 @@ impl ReplicaEntry {
                 let written = before(sent, age_ms);
                 Some(Self { number, written, alive: sent, bytes, acknowledged: false, first: Some(first) })
             }
-            ReplicaUpdateKind::Alive | ReplicaUpdateKind::Forget | ReplicaUpdateKind::Acknowledged { .. } => None,
+            ReplicaUpdateKind::Alive
+            | ReplicaUpdateKind::Forget
+            | ReplicaUpdateKind::Acknowledged { .. }
+            | ReplicaUpdateKind::Compressed(_) => None,
         }
     }
 

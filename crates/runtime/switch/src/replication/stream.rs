@@ -5,14 +5,15 @@
 //! A slow standby costs only the memory of one checkpoint per call, because a newer checkpoint replaces a queued one.
 
 use super::MAX_REPLICA_KEEPALIVE_INTERVAL;
+use super::delta::SentCheckpoints;
 use super::host::{ReplicationHost, SharedCall};
 use super::releases::ReplicaDeletionTicket;
 use super::replica::StandbyUpdateUrgency;
 use super::wire::{
-    NodeIncarnation, RefusedCheckpointsReply, ReplicaUpdate, ReplicaUpdateKind, ReplicationMessage,
-    TimedReplicationMessage, millis,
+    COMPRESSED_CHECKPOINT_PROTOCOL, NodeIncarnation, RefusedCheckpointsReply, ReplicaUpdate, ReplicaUpdateKind,
+    ReplicationMessage, TimedReplicationMessage, millis,
 };
-use crate::cluster::WireFormat as _;
+use crate::cluster::{Cluster, WireFormat as _};
 use ::call::CallId;
 use ::call::effect::CheckpointKind;
 use bytes::Bytes;
@@ -24,7 +25,7 @@ use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -49,7 +50,7 @@ pub(super) const CHECKPOINT_BATCH_ACK_TIMEOUT: Duration = Duration::from_secs(1)
 /// The longest that a checkpoint update is held for batching if no SIP message waits for it. Batching pays because a
 /// batch costs each side about as much as a checkpoint. A batch sent for another reason also includes updates that have
 /// waited half this time.
-const CHECKPOINT_BATCH_DELAY: Duration = Duration::from_millis(50);
+const CHECKPOINT_BATCH_DELAY: Duration = supervise::BATCH_TICK;
 /// The minimum interval after a batch of checkpoints before an urgent batch (one that a SIP message waits for) is sent.
 /// Callers do not notice this delay, and at 1,000 CPS it saves several batches.
 const URGENT_CHECKPOINT_BATCH_INTERVAL: Duration = Duration::from_micros(2_500);
@@ -62,6 +63,9 @@ const CHECKPOINT_BATCH_RETRY_DELAY: Duration = Duration::from_millis(200);
 pub(super) struct CheckpointStream {
     node: NodeId,
     waiting: Mutex<StandbyUpdateQueue>,
+    sent: Mutex<SentCheckpoints>,
+    /// The number of the next batch.
+    batches: AtomicU64,
     wake: Notify,
     /// A batch has been lost since the flag was last read.
     lost: AtomicBool,
@@ -145,6 +149,8 @@ impl CheckpointStream {
         Self {
             node,
             waiting: Mutex::default(),
+            sent: Mutex::default(),
+            batches: AtomicU64::new(0),
             wake: Notify::new(),
             lost: AtomicBool::new(false),
             lag: metrics::histogram!("tandem_checkpoint_lag_seconds"),
@@ -326,7 +332,12 @@ async fn carry(
     if batch.is_empty() && watermark.is_none() {
         return;
     }
-    let message = ReplicationMessage::Keep { incarnation: NodeIncarnation::of(host.cluster()), pieces };
+    let incarnation = NodeIncarnation::of(host.cluster());
+    let batch_number = stream.batches.fetch_add(1, Ordering::Relaxed);
+    if let Some(standby) = decompressing_incarnation(host.cluster(), stream.node) {
+        stream.sent.lock().compress([incarnation, standby], batch_number, now, &mut pieces);
+    }
+    let message = ReplicationMessage::Keep { incarnation, pieces };
     let message = TimedReplicationMessage::new(host.cluster(), now, message).with_watermark(watermark);
     let answer = host.cluster().ask(stream.node, MessageKind::Checkpoint, message, CHECKPOINT_BATCH_ACK_TIMEOUT).await;
     if batch.is_empty() {
@@ -335,6 +346,7 @@ async fn carry(
     let Some(RefusedCheckpointsReply { not }) = answer.as_deref().and_then(RefusedCheckpointsReply::decode) else {
         return lose(&host, &stream, batch).await;
     };
+    stream.sent.lock().confirm(batch_number, batch.iter().map(|(call, _)| *call), &not);
     let kept = supervise::now().mono;
     let waited = |item: &QueuedStandbyUpdate| kept.since(item.since).as_secs_f64();
     if let Some(lag) = batch.iter().map(|(_, item)| waited(item)).reduce(f64::max) {
@@ -385,10 +397,19 @@ async fn carry(
     }
 }
 
+/// The standby's incarnation, if it accepts compressed checkpoints.
+fn decompressing_incarnation(cluster: &Cluster, node: NodeId) -> Option<NodeIncarnation> {
+    if cluster.mesh()?.protocol_of(node) < COMPRESSED_CHECKPOINT_PROTOCOL {
+        return None;
+    }
+    Some(NodeIncarnation { node, incarnation: cluster.replicated().member(node)?.incarnation })
+}
+
 /// Handles a batch that the standby did not acknowledge. The next periodic scan resends its checkpoints. Deletion
 /// requests are requeued until acknowledged, or the standby could later take over a call that has ended.
 async fn lose(host: &impl ReplicationHost, stream: &CheckpointStream, batch: Vec<(CallId, QueuedStandbyUpdate)>) {
     metrics::counter!("tandem_checkpoint_batches_lost_total").increment(1);
+    stream.sent.lock().clear();
     stream.lost.store(true, Ordering::Relaxed);
     for (call, item) in batch.into_iter().filter(|(_, item)| matches!(item.what, StandbyUpdate::Forget(_))) {
         // This replaces any later release in the queue, so it must carry the latest ticket.

@@ -199,7 +199,23 @@ pub(crate) enum ReplicaUpdateKind {
         /// [`ReplicaUpdateKind::State`].
         number: u32,
     },
+    /// A compressed [`ReplicaUpdateKind::State`], for a standby that supports [`COMPRESSED_CHECKPOINT_PROTOCOL`].
+    Compressed(CompressedCheckpoint),
 }
+
+/// See [`proto::CompressedCheckpoint`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct CompressedCheckpoint {
+    pub(super) number: u32,
+    pub(super) age_ms: u32,
+    pub(super) is_delta: bool,
+    pub(super) length: u32,
+    pub(super) checksum: u32,
+    pub(super) block: Bytes,
+}
+
+/// The first inter-node protocol version with [`ReplicaUpdateKind::Compressed`].
+pub(super) const COMPRESSED_CHECKPOINT_PROTOCOL: u32 = 27;
 
 /// The first inter-node protocol version with [`ReplicaUpdateKind::Acknowledged`].
 pub(crate) const ACK_UPDATE_PROTOCOL: u32 = 2;

@@ -3,11 +3,13 @@
 //! A row implies every earlier event of its call too. The log drops those that it has, so this fills in whatever a
 //! failed node did not get to report, in the right order.
 
+use cdr::{Cdr, Column};
 use cdr_log::export;
-use cdr_log::read::{Filter, RowByColumnName};
+use cdr_log::read::Filter;
 use events::Event;
 use schema::EventType;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// The stage of the call that a CDR row describes.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,78 +23,92 @@ pub(super) enum CallStage {
     Written,
 }
 
-const CALL_STARTED_EVENT_COLUMNS: &[&str] = &["call_id", "started"];
-const CALL_ANSWERED_EVENT_COLUMNS: &[&str] = &["call_id", "started", "answered"];
-const CALL_ENDED_EVENT_COLUMNS: &[&str] =
-    &["call_id", "started", "answered", "ended", "duration_ms", "sip_code", "q850", "ended_by"];
-const EMERGENCY_CALL_EVENT_COLUMNS: &[&str] =
-    &["call_id", "started", "emergency", "emergency_location", "ingress_user", "caller_out"];
+const CALL_STARTED_EVENT_COLUMNS: &[Column] = &[Column::CallId, Column::Started];
+const CALL_ANSWERED_EVENT_COLUMNS: &[Column] = &[Column::CallId, Column::Started, Column::Answered];
+const CALL_ENDED_EVENT_COLUMNS: &[Column] = &[
+    Column::CallId,
+    Column::Started,
+    Column::Answered,
+    Column::Ended,
+    Column::DurationMs,
+    Column::SipCode,
+    Column::Q850,
+    Column::EndedBy,
+];
+const EMERGENCY_CALL_EVENT_COLUMNS: &[Column] = &[
+    Column::CallId,
+    Column::Started,
+    Column::Emergency,
+    Column::EmergencyLocation,
+    Column::IngressUser,
+    Column::CallerOut,
+];
 /// The CDR columns of the caller's leg, which events show to the caller's account.
-const CALL_EVENT_INGRESS_COLUMNS: &[&str] =
-    &["ingress_account", "ingress_trunk", "ingress_call_id", "caller_in", "called_in"];
+const CALL_EVENT_INGRESS_COLUMNS: &[Column] =
+    &[Column::IngressAccount, Column::IngressTrunk, Column::IngressCallId, Column::CallerIn, Column::CalledIn];
 /// The CDR columns of the callee's leg, which events show to the callee's account.
-const CALL_EVENT_EGRESS_COLUMNS: &[&str] = &["egress_account", "egress_trunk", "egress_call_id", "called_out"];
-const CALL_EVENT_CALLER_OUT_COLUMNS: &[&str] = &["caller_out"];
-const CALL_EVENT_NODE_COLUMNS: &[&str] = &["node", "site"];
+const CALL_EVENT_EGRESS_COLUMNS: &[Column] =
+    &[Column::EgressAccount, Column::EgressTrunk, Column::EgressCallId, Column::CalledOut];
+const CALL_EVENT_CALLER_OUT_COLUMNS: &[Column] = &[Column::CallerOut];
+const CALL_EVENT_NODE_COLUMNS: &[Column] = &[Column::Node, Column::Site];
 
 /// The call events that a CDR row implies, in order. Only those are built whose type `is_wanted` for the call.
-pub(super) fn implied(
-    row: &RowByColumnName,
-    stage: CallStage,
-    is_wanted: impl Fn(EventType, &str) -> bool,
-) -> Vec<Event> {
-    let (is_final, is_written) = (column(row, "final") == "true", stage == CallStage::Written);
-    let is_wanted = |kind| is_wanted(kind, column(row, "call_id"));
+pub(super) fn implied(row: &Cdr, stage: CallStage, is_wanted: impl Fn(EventType, &str) -> bool) -> Vec<Event> {
+    let (is_final, is_written) = (row.get(Column::Final) == "true", stage == CallStage::Written);
+    let is_wanted = |kind| is_wanted(kind, row.get(Column::CallId));
     let event = |has_happened: bool, kind, columns| {
         (has_happened && is_wanted(kind)).then(|| of_call(row, stage, kind, columns))
     };
-    let is_emergency = matches!(column(row, "emergency"), "call" | "test");
+    let is_emergency = matches!(row.get(Column::Emergency), "call" | "test");
     let events = [
-        event(true, EventType::CallStarted, ("started", CALL_STARTED_EVENT_COLUMNS)),
+        event(true, EventType::CallStarted, (Column::Started, CALL_STARTED_EVENT_COLUMNS)),
         (is_emergency && is_wanted(EventType::CallEmergency)).then(|| emergency(row)),
         event(
-            is_final && !column(row, "answered").is_empty(),
+            is_final && !row.get(Column::Answered).is_empty(),
             EventType::CallAnswered,
-            ("answered", CALL_ANSWERED_EVENT_COLUMNS),
+            (Column::Answered, CALL_ANSWERED_EVENT_COLUMNS),
         ),
-        event(is_final && is_written, EventType::CallEnded, ("ended", CALL_ENDED_EVENT_COLUMNS)),
+        event(is_final && is_written, EventType::CallEnded, (Column::Ended, CALL_ENDED_EVENT_COLUMNS)),
         (is_written && is_wanted(EventType::CdrWritten)).then(|| written(row)),
     ];
     events.into_iter().flatten().collect()
 }
 
-fn of_call(row: &RowByColumnName, stage: CallStage, kind: EventType, (time, common): (&str, &[&str])) -> Event {
-    let data = |parts: &[&[&str]]| {
-        let names = parts.iter().copied().flatten().chain(common);
-        Value::Object(names.map(|name| ((*name).to_owned(), column(row, name).into())).collect())
-    };
-    let (caller, callee) = (column(row, "ingress_account"), column(row, "egress_account"));
+fn of_call(row: &Cdr, stage: CallStage, kind: EventType, (time, common): (Column, &[Column])) -> Event {
+    let (caller, callee) = (row.get(Column::IngressAccount), row.get(Column::EgressAccount));
     let caller_out = if stage == CallStage::Offered { CALL_EVENT_CALLER_OUT_COLUMNS } else { &[] };
-    let all = data(&[
+    let parts = [
+        common,
         CALL_EVENT_INGRESS_COLUMNS,
         CALL_EVENT_EGRESS_COLUMNS,
         CALL_EVENT_CALLER_OUT_COLUMNS,
         CALL_EVENT_NODE_COLUMNS,
-    ]);
-    let event = Event::new(kind, (column(row, "call_id"), ""), column(row, time).to_owned(), &all);
+    ];
+    let mut columns = parts.concat();
+    columns.sort_unstable_by_key(|column| column.name());
+    let data: BTreeMap<&str, &str> = columns.iter().map(|column| (column.name(), row.get(*column))).collect();
+    let show = |event: Event, account: &str, parts: &[&[Column]]| {
+        let is_shown = |column| common.contains(column) || parts.iter().any(|part| part.contains(column));
+        event.visible_in_part_to(account, columns.iter().map(is_shown))
+    };
+    let event = Event::new(kind, (row.get(Column::CallId), ""), row.get(time).to_owned(), &data);
     if caller == callee {
-        return event.visible_to(caller, &data(&[CALL_EVENT_INGRESS_COLUMNS, CALL_EVENT_EGRESS_COLUMNS, caller_out]));
+        return show(event, caller, &[CALL_EVENT_INGRESS_COLUMNS, CALL_EVENT_EGRESS_COLUMNS, caller_out]);
     }
-    event
-        .visible_to(caller, &data(&[CALL_EVENT_INGRESS_COLUMNS]))
-        .visible_to(callee, &data(&[CALL_EVENT_EGRESS_COLUMNS, caller_out]))
+    let event = show(event, caller, &[CALL_EVENT_INGRESS_COLUMNS]);
+    show(event, callee, &[CALL_EVENT_EGRESS_COLUMNS, caller_out])
 }
 
 /// The `call.emergency` event, which gives the caller's account the callback number and the address too.
-fn emergency(row: &RowByColumnName) -> Event {
-    let data = |parts: &[&[&str]]| {
-        let names = parts.iter().copied().flatten();
-        Value::Object(names.map(|name| ((*name).to_owned(), column(row, name).into())).collect())
+fn emergency(row: &Cdr) -> Event {
+    let data = |parts: &[&[Column]]| {
+        let columns = parts.iter().copied().flatten();
+        Value::Object(columns.map(|column| (column.name().to_owned(), row.get(*column).into())).collect())
     };
-    let (subject, time) = ((column(row, "call_id"), ""), column(row, "started").to_owned());
+    let (subject, time) = ((row.get(Column::CallId), ""), row.get(Column::Started).to_owned());
     let mut own = data(&[EMERGENCY_CALL_EVENT_COLUMNS, CALL_EVENT_INGRESS_COLUMNS]);
     // The callback number of a transferred call may be the one that its caller withholds from the transferor.
-    if column(row, "caller_in") == "anonymous" && column(row, "attempt") != "1" {
+    if row.get(Column::CallerIn) == "anonymous" && row.get(Column::Attempt) != "1" {
         own["caller_out"] = "".into();
     }
     Event::new(
@@ -106,17 +122,18 @@ fn emergency(row: &RowByColumnName) -> Event {
             CALL_EVENT_NODE_COLUMNS,
         ]),
     )
-    .visible_to(column(row, "ingress_account"), &own)
+    .visible_to(row.get(Column::IngressAccount), &own)
 }
 
 /// The `cdr.written` event for a CDR row. Each paying account sees the row as in its own CDR export.
-fn written(row: &RowByColumnName) -> Event {
-    let name = (column(row, "call_id"), column(row, "id"));
-    let event = Event::new(EventType::CdrWritten, name, column(row, "ended").to_owned(), &json!(row));
-    let others: Vec<Value> = serde_json::from_str(column(row, "other_charges")).unwrap_or_default();
-    let payers = others.iter().filter_map(|charge| charge["account"].as_str()).chain([column(row, "payer")]);
+fn written(row: &Cdr) -> Event {
+    let name = (row.get(Column::CallId), row.get(Column::Id));
+    let columns = row.to_map();
+    let event = Event::new(EventType::CdrWritten, name, row.get(Column::Ended).to_owned(), &columns);
+    let others: Vec<Value> = serde_json::from_str(row.get(Column::OtherCharges)).unwrap_or_default();
+    let payers = others.iter().filter_map(|charge| charge["account"].as_str()).chain([row.get(Column::Payer)]);
     payers.fold(event, |event, payer| {
-        match export::row(&Filter { payer: Some(payer.to_owned()), ..Filter::default() }, row.clone()) {
+        match export::row(&Filter { payer: Some(payer.to_owned()), ..Filter::default() }, columns.clone()) {
             Some(exported) => event.visible_to(payer, &json!(exported)),
             None => event,
         }
@@ -129,10 +146,6 @@ pub(super) fn of_action(call: &str, action: &proto::CallAction, at: primitives::
     data["call_id"] = call.into();
     let event = Event::new(EventType::CallAction, (call, &action.id.to_string()), api::show_time(at), &data);
     event.visible_to(action.account(), &data)
-}
-
-fn column<'r>(row: &'r RowByColumnName, name: &str) -> &'r str {
-    row.get(name).map_or("", String::as_str)
 }
 
 #[cfg(test)]
@@ -158,12 +171,11 @@ mod tests {
                 ("attempt", "2"),
                 ("final", "true"),
             ];
-            let row: RowByColumnName =
+            let row: BTreeMap<String, String> =
                 common.iter().chain(leg).map(|&(name, value)| (name.into(), value.into())).collect();
-            let views = Value::from_iter(
-                implied(&row, CallStage::Written, |_, _| true).iter().map(|it| json!(it)["views"].take()),
-            );
-            assert!(views.to_string().contains("acme") && !views.to_string().contains(secret), "{views}");
+            let events = implied(&Cdr::from_map(&row), CallStage::Written, |_, _| true);
+            let views: String = events.iter().filter_map(|event| event.data_for("acme")).collect();
+            assert!(!views.is_empty() && !views.contains(secret), "{views}");
         }
     }
 }

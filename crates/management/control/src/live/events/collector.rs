@@ -11,7 +11,7 @@ use crate::live::Control;
 use crate::live::local::LocalResponder;
 use api::show_time;
 use cdr_log::EventConsumer;
-use events::{EVENT_RETENTION, Event};
+use events::{EVENT_RETENTION, Event, SubscribedTypes};
 use primitives::clock::Wall;
 use raft_store::RevisionInfo;
 use schema::resource::Audience;
@@ -22,11 +22,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use supervise::{PanicSafeBatch, ServiceSpec, ServiceStateGuard};
 use switch::feed::{BindingChange, EventReport};
+use tokio::time::Instant;
 
 /// The interval at which new events are collected. Each collection that finds an event takes one disk sync.
-const EVENT_COLLECTION_INTERVAL: Duration = Duration::from_millis(50);
-/// The polling interval while nothing subscribes to the events of calls or registrations.
-const IDLE_EVENT_COLLECTION_INTERVAL: Duration = Duration::from_millis(200);
+const EVENT_COLLECTION_INTERVAL: Duration = supervise::BATCH_TICK;
+/// The interval while nothing subscribes to the events of calls in progress or of registrations.
+const SLOW_EVENT_COLLECTION_INTERVAL: Duration = Duration::from_millis(200);
+/// The longest time between two collections while no source has news. Each also applies the subscriptions.
+const MAX_COLLECTION_PAUSE: Duration = Duration::from_secs(1);
 /// The delay before collecting events again after a failure.
 const EVENT_COLLECTION_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The most CDRs turned into events in one collection.
@@ -53,17 +56,22 @@ async fn run(mut state: ServiceStateGuard<(EventCollector, PanicSafeBatch<EventR
         let collected;
         (collected, state) = supervise::blocking(collect).await;
         let (demand, is_idle) = (local.events.demand(), collected.is_ok() && state.0.idle_revision.is_some());
+        let is_complete = collected.is_ok();
+        let interval = if demand.needs_reports() { EVENT_COLLECTION_INTERVAL } else { SLOW_EVENT_COLLECTION_INTERVAL };
         let pause = match collected {
-            Ok(()) if demand.needs_cdrs() || demand.needs_reports() => EVENT_COLLECTION_INTERVAL,
-            Ok(()) => supervise::until_tick(IDLE_EVENT_COLLECTION_INTERVAL),
+            Ok(()) => supervise::until_tick(interval),
             Err(error) => {
                 tracing::error!(%error, "events: failed to write to the event log; only call and table events are retried");
                 EVENT_COLLECTION_RETRY_DELAY
             }
         };
         tokio::time::sleep(pause).await;
+        let next_configuration = Instant::now() + MAX_COLLECTION_PAUSE;
+        while is_complete && !state.0.has_news(demand) && Instant::now() < next_configuration {
+            tokio::time::sleep(supervise::until_tick(interval)).await;
+        }
         while is_idle && state.0.stays_idle() {
-            tokio::time::sleep(supervise::until_tick(IDLE_EVENT_COLLECTION_INTERVAL)).await;
+            tokio::time::sleep(supervise::until_tick(SLOW_EVENT_COLLECTION_INTERVAL)).await;
         }
     }
 }
@@ -100,6 +108,17 @@ impl EventCollector {
             idle_revision,
             unpublished: Vec::new(),
         }
+    }
+
+    /// Whether a collection would find anything that the last one has not, which was made for `demand`.
+    fn has_news(&self, demand: SubscribedTypes) -> bool {
+        let (parts, events) = (&self.local.parts, &self.local.events);
+        let has_rows = if demand.needs_cdrs() { self.cdrs.is_behind() } else { self.first_row != parts.cdr.next_row() };
+        has_rows
+            || parts.feed.queued() > 0
+            || !self.recordings.has_none_before(u64::MAX)
+            || events.demand() != demand
+            || self.idle_revision.unwrap_or_else(|| events.revision()) != parts.tables.revision()
     }
 
     /// Moves on without the disk, and so without another thread, if there is still no subscriber.
@@ -164,7 +183,7 @@ impl EventCollector {
     }
 
     /// The events of a row that have a subscriber, and that the log lacks.
-    fn implied(&self, row: &cdr_log::read::RowByColumnName, stage: CallStage) -> Vec<Event> {
+    fn implied(&self, row: &cdr::Cdr, stage: CallStage) -> Vec<Event> {
         let (events, demand) = (&self.local.events, self.local.events.demand());
         let may_repeat = |kind| {
             matches!(

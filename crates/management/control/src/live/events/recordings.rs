@@ -2,7 +2,7 @@
 //! published, so that a crash does not lose it.
 
 use crate::live::Control;
-use cdr_log::read::RowByColumnName;
+use cdr::{Cdr, Column};
 use events::Event;
 use schema::EventType;
 use serde_json::json;
@@ -49,15 +49,14 @@ impl PendingRecordingEvents {
     }
 
     /// Adds the recording of a finished CDR row, if it is the last of a recorded call.
-    pub(super) fn add(&mut self, row: &RowByColumnName) {
-        let column = |name: &str| row.get(name).map_or("", String::as_str);
-        if column("final") != "true" || column("recording").is_empty() {
+    pub(super) fn add(&mut self, row: &Cdr) {
+        if !row.is_final() || row.get(Column::Recording).is_empty() {
             return;
         }
         if self.all.len() >= MAX_PENDING_RECORDING_EVENTS {
             return metrics::counter!("tandem_events_lost_total").increment(1);
         }
-        self.all.insert(self.next, RecordingLookupState::New(column("call_id").to_owned()));
+        self.all.insert(self.next, RecordingLookupState::New(row.get(Column::CallId).to_owned()));
         self.next += 1;
     }
 

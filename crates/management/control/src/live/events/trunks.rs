@@ -16,7 +16,7 @@ const TRUNK_STATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn watch(control: &Control) {
     loop {
-        tokio::time::sleep(TRUNK_STATE_CHECK_INTERVAL).await;
+        tokio::time::sleep(supervise::until_tick(TRUNK_STATE_CHECK_INTERVAL)).await;
         if !control.events().is_recording() || !reports_for_cluster(&control.parts) {
             continue;
         }

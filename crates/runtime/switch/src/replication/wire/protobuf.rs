@@ -15,6 +15,7 @@ use proto::{
 proto::convert!(TakeoverClaimsReply, KnownCalls);
 proto::convert!(PartyFailoverSample, PartyCensus);
 proto::convert!(TakenOverInvites, TakenInvites);
+proto::convert!(super::CompressedCheckpoint, CompressedCheckpoint);
 proto::convert!(NodeIncarnation, NodeIncarnation);
 
 impl WireFormat for ReplicationMessage {
@@ -91,6 +92,7 @@ impl WireConvert<CallUpdate> for ReplicaUpdate {
                 Update::Secondary(SecondaryCheckpoint { standby, number, age_ms, state })
             }
             ReplicaUpdateKind::Acknowledged { number } => Update::Acknowledged(number),
+            ReplicaUpdateKind::Compressed(checkpoint) => Update::Compressed(checkpoint.into_wire()),
         };
         CallUpdate { call: self.call.into_wire(), content: Some(content) }
     }
@@ -106,6 +108,7 @@ impl WireConvert<CallUpdate> for ReplicaUpdate {
                 ReplicaUpdateKind::Second { first: standby, number, age_ms, bytes: state }
             }
             Update::Acknowledged(number) => ReplicaUpdateKind::Acknowledged { number },
+            Update::Compressed(checkpoint) => ReplicaUpdateKind::Compressed(WireConvert::from_wire(checkpoint)?),
         };
         Some(Self { call: WireConvert::from_wire(update.call)?, what })
     }
