@@ -29,7 +29,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection that sends nothing valid is closed within this time.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// More than a node takes at once.
-const CONNECTIONS: usize = 900;
+const CONNECTIONS: usize = 1_200;
 const STREAMS: usize = 400;
 /// More than a message of gRPC may have.
 const OVERSIZED_BYTES: usize = 5 << 20;
@@ -211,6 +211,9 @@ async fn mute_streams(raw: &RawClient) {
 
 /// With more silent connections than the limit, a returning node still gets a slot soon.
 async fn mute_connections(node: &Member) {
+    // The usual soft limit is 1,024 files.
+    let limit = [format!("--pid={}", std::process::id()), format!("--nofile={}:", 2 * CONNECTIONS)];
+    assert!(std::process::Command::new("prlimit").args(limit).status().expect("prlimit runs").success());
     let full = refused(node, "connections");
     // A full listen backlog would delay a connection by a second, while the node closes the earlier ones.
     let connect = |_| TcpStream::connect_timeout(&node.node().mesh, Duration::from_millis(20)).ok();
