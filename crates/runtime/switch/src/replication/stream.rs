@@ -347,17 +347,7 @@ async fn carry(
         return lose(&host, &stream, batch).await;
     };
     stream.sent.lock().confirm(batch_number, batch.iter().map(|(call, _)| *call), &not);
-    let kept = supervise::now().mono;
-    let waited = |item: &QueuedStandbyUpdate| kept.since(item.since).as_secs_f64();
-    if let Some(lag) = batch.iter().map(|(_, item)| waited(item)).reduce(f64::max) {
-        stream.lag.record(lag);
-    }
-    // No SIP message waits for a secondary replica, whatever its urgency.
-    let awaited = |item: &QueuedStandbyUpdate| {
-        item.urgency == StandbyUpdateUrgency::Awaited && !matches!(item.what, StandbyUpdate::Second { .. })
-    };
-    let awaited = batch.iter().filter(|(_, item)| awaited(item));
-    awaited.for_each(|(_, item)| stream.waits.record(waited(item)));
+    record_waits(&stream, &batch);
     let mut driven = 0;
     for (call, item) in batch {
         if let StandbyUpdate::Forget(ticket) = item.what
@@ -393,6 +383,21 @@ async fn carry(
             | StandbyUpdate::Acknowledged { .. }
             | StandbyUpdate::Alive
             | StandbyUpdate::Forget(_) => {}
+        }
+    }
+}
+
+/// Records how long the updates of a batch that the standby has just confirmed were waiting.
+fn record_waits(stream: &CheckpointStream, batch: &[(CallId, QueuedStandbyUpdate)]) {
+    let kept = supervise::now().mono;
+    let waited = |item: &QueuedStandbyUpdate| kept.since(item.since).as_secs_f64();
+    if let Some(lag) = batch.iter().map(|(_, item)| waited(item)).reduce(f64::max) {
+        stream.lag.record(lag);
+    }
+    for (_, item) in batch {
+        // No SIP message waits for a secondary replica, whatever its urgency.
+        if item.urgency == StandbyUpdateUrgency::Awaited && !matches!(item.what, StandbyUpdate::Second { .. }) {
+            stream.waits.record(waited(item));
         }
     }
 }
