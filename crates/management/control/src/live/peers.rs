@@ -184,10 +184,10 @@ pub(super) async fn exchange(
 
 /// Whether a query is small and is made for every batch of calls.
 fn is_call_traffic(question: &NodeQuery) -> bool {
-    match question {
-        NodeQuery::Events { request } => !request.wait().is_zero(),
-        other => matches!(other, NodeQuery::Fraud { .. }),
+    if let NodeQuery::Events { request } = question {
+        return !request.wait().is_zero();
     }
+    matches!(question, NodeQuery::Fraud { .. })
 }
 
 /// Whether a query applies to a member. A witness gets only status queries and, because it may become leader, the
