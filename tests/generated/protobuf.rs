@@ -18,6 +18,7 @@ const BOXED_FIELDS: &[&str] = &[
     "CdrExtension.stir",
     "CdrExtension.audio",
     "Findings.transfer",
+    "Findings.decision",
     "CheckpointExtension.received_stir",
     "CheckpointExtension.signed",
     "CheckpointExtension.other_signed",

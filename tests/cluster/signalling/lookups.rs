@@ -1,6 +1,7 @@
 //! External lookups against servers that are right, wrong, slow and down, and emergency callbacks, also when a node is
 //! lost.
 
+mod decisions;
 mod servers;
 
 use std::time::{Duration, Instant};

@@ -74,7 +74,9 @@ fn values(row: &Row) -> usize {
         Row::Webhook(row) => row.events.len(),
         Row::Zone(row) | Row::State(row) => row.prefixes.len(),
         Row::Schedule(row) => row.changes.len(),
-        Row::Lookup(row) => row.prefixes.len() + row.trunks.len() + row.accounts.len() + row.routes.len(),
+        Row::Lookup(row) => {
+            row.prefixes.len() + row.trunks.len() + row.accounts.len() + row.routes.len() + row.headers.len()
+        }
         _ => 0,
     }
 }

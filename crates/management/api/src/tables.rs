@@ -162,7 +162,8 @@ pub struct RouteQuery {
     /// Whether each attempt shows its INVITE.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub invite: bool,
-    /// Further headers of the caller's INVITE, one `Name: value` per line. They affect only the INVITEs shown.
+    /// Further headers of the caller's INVITE, one `Name: value` per line. They affect only decisions by lookups, and
+    /// the INVITEs shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub headers: Option<String>,
     /// The SDP offer of the caller's INVITE; empty for none. By default it has the common audio codecs.

@@ -208,6 +208,10 @@ impl ControlPlane for Control {
         Some((self.parts.calls.settings()?, &self.parts.locals))
     }
 
+    fn query_lookup(&self, request: lookup::Request) -> ReplyFuture<'_, lookup::Outcome> {
+        Box::pin(async move { Ok(self.parts.query_lookup(request).await) })
+    }
+
     fn quality(&self) -> Arc<routing::CarrierRuntimeState> {
         Arc::clone(&self.parts.trunks.quality)
     }

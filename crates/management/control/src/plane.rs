@@ -117,6 +117,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         None
     }
 
+    /// Queries a lookup server from this node, as a call does.
+    fn query_lookup(&self, _request: lookup::Request) -> ReplyFuture<'_, lookup::Outcome> {
+        Box::pin(async { Err(Problem::new(501, "this node makes no lookups")) })
+    }
+
     /// Like [`ControlPlane::trunks`], from this node's state only.
     fn own_trunks(&self) -> ReplyFuture<'_, api::Trunks> {
         self.trunks()

@@ -1,5 +1,6 @@
 //! Why a call takes its route, and how the routes perform.
 
+mod decision;
 pub mod explain;
 mod false_answers;
 pub(crate) mod health_file;

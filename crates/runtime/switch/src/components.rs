@@ -65,6 +65,16 @@ impl Components {
         &self.calls.effects.outlet.register_tracer
     }
 
+    /// Queries a lookup server as a call does, through its cache and circuit breaker.
+    pub async fn query_lookup(&self, request: ::lookup::Request) -> ::lookup::Outcome {
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        let reply = move |outcome| drop(sender.send(outcome));
+        match self.calls.effects.lookups.start(request, reply) {
+            Some(outcome) => outcome,
+            None => receiver.await.unwrap_or(::lookup::Outcome::Failed(::lookup::Failure::Unreachable)),
+        }
+    }
+
     /// Sends a NOTIFY outside any dialog to all of a user's phones, and returns how many have accepted it. `body` has
     /// its content type first.
     pub async fn notify_phones(&self, user: &User, event: &str, body: Option<(&str, &[u8])>) -> usize {

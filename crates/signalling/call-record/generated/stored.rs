@@ -218,6 +218,33 @@ pub struct Findings {
     /// The Identity values with which a lookup has signed the call.
     #[prost(string, repeated, tag = "310")]
     pub signatures: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What a lookup has decided for the call, even if that is to change nothing.
+    #[prost(message, optional, boxed, tag = "16")]
+    pub decision: ::core::option::Option<::prost::alloc::boxed::Box<AcceptedDecision>>,
+}
+/// A decision of the provider's service, after it has been checked against the tables.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AcceptedDecision {
+    /// The destinations that replace those of the dialled number, each written like `to` of a DID.
+    #[prost(string, repeated, tag = "1")]
+    pub destinations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The trunks for an outside number, in order.
+    #[prost(string, repeated, tag = "2")]
+    pub trunks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The caller ID to present; empty if it is unchanged.
+    #[prost(string, tag = "3")]
+    pub caller: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "4")]
+    pub headers: ::prost::alloc::vec::Vec<DecidedHeader>,
+}
+/// A header of the outgoing INVITE that replaces the caller's headers of that name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DecidedHeader {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Absent if the header is only removed.
+    #[prost(string, optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The claims of a call's SHAKEN PASSporT (RFC 8588), and the result of its verification. Unknown values are empty.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -10,7 +10,7 @@ pub mod stored;
 mod stored_charge;
 pub mod tail;
 
-pub use crate::stored::{AudioLeg, AudioRecord, StirRecord};
+pub use crate::stored::{AcceptedDecision, AudioLeg, AudioRecord, DecidedHeader, StirRecord};
 pub use destination::{CallDirection, Destination};
 pub use error::Error;
 pub use extension::{Extension, RecordedHeader};

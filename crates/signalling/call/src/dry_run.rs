@@ -127,7 +127,15 @@ impl EssentialCallPlacer for DryRun {
     fn forward_call(&self, call: &EssentialCall<'_>) -> Result<(), String> {
         let sdp = peer::write_offer(call, peer::requires_srtp(call.origin));
         let EssentialCall { origin, called, caller, .. } = *call;
-        let invite = PreviewCallerInvite { origin, called, caller, headers: &[], sdp: Some(&sdp), is_emergency: false };
+        let invite = PreviewCallerInvite {
+            origin,
+            called,
+            caller,
+            headers: &[],
+            sdp: Some(&sdp),
+            is_emergency: false,
+            decision: None,
+        };
         self.run_on_every_node(call, |cx, now| {
             let mut result = Ok(());
             for attempt in call.attempts {

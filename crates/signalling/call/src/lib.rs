@@ -8,6 +8,7 @@
 //! and `records` (CDRs). `media`, `identity` and `message` decide how SDP, caller identity and headers are forwarded.
 //! `steps` runs menus, announcements and streams, and `core` is the state that they all share.
 
+pub mod decision;
 pub mod dry_run;
 mod edge;
 pub mod effect;

@@ -41,6 +41,8 @@ pub struct PreviewCallerInvite<'a> {
     pub sdp: Option<&'a str>,
     /// Whether routing found it to be an emergency call.
     pub is_emergency: bool,
+    /// What a lookup has decided for the call.
+    pub decision: Option<&'a crate::record::AcceptedDecision>,
 }
 
 /// The result of a preview.
@@ -84,7 +86,12 @@ impl PreviewCallerInvite<'_> {
         } else {
             portability::read_invite(&mut core, &env);
         }
-        core.caller.as_mut()?.emergency = self.is_emergency;
+        let caller = core.caller.as_mut()?;
+        caller.emergency = self.is_emergency;
+        if let Some(decision) = self.decision {
+            caller.findings.get_or_insert_default().decision = Some(Box::new(decision.clone()));
+            caller.present_decided_number();
+        }
         let mut attempt = CallAttempt::new(1, attempt.clone(), now, now.mono);
         attempt.flags.is_emergency = self.is_emergency;
         attempt.hops = GrantedHops::unchecked(vec![hop]);

@@ -5,6 +5,7 @@
 
 mod breaker;
 mod client;
+pub mod decision;
 pub mod http;
 pub mod naptr;
 mod portability;
@@ -39,6 +40,8 @@ pub struct Request {
     pub called: E164,
     /// The caller ID, if it is an E.164 number.
     pub caller: Option<E164>,
+    /// The other details of the call, if the lookup provides a decision.
+    pub description: Option<Box<decision::CallDescription>>,
 }
 
 impl Request {
@@ -90,6 +93,8 @@ pub struct Answer {
     pub route: Vec<String>,
     /// The values of the Identity headers (RFC 8224) with which the server has signed the call.
     pub signatures: Vec<String>,
+    /// What the provider's service has decided.
+    pub decision: Option<Box<decision::Decision>>,
 }
 
 impl Answer {
@@ -111,6 +116,8 @@ pub enum Failure {
     Status(u16),
     /// The answer cannot be read, or contains a result that cannot be right.
     Invalid,
+    /// Like [`Self::Invalid`], with what is wrong in the reply to a request for a decision.
+    InvalidDecision(&'static str),
     /// The server was not queried, because the circuit breaker is open.
     BreakerOpen,
 }
@@ -123,7 +130,7 @@ impl Failure {
             Self::Timeout => "timeout",
             Self::Unreachable => "unreachable",
             Self::Status(_) => "error",
-            Self::Invalid => "invalid",
+            Self::Invalid | Self::InvalidDecision(_) => "invalid",
             Self::BreakerOpen => "breaker_open",
         }
     }
@@ -142,6 +149,7 @@ impl fmt::Display for Failure {
             Self::Unreachable => f.write_str("the server is unreachable"),
             Self::Status(status) => write!(f, "the server responded with {status}"),
             Self::Invalid => f.write_str("the answer is invalid"),
+            Self::InvalidDecision(why) => write!(f, "the answer is invalid: {why}"),
             Self::BreakerOpen => f.write_str("the circuit breaker is open"),
         }
     }

@@ -12,7 +12,12 @@ const SECOND: Duration = Duration::from_secs(1);
 fn request(keys: &str) -> Request {
     let document = Document::parse(&[("t.toml".into(), format!("[[lookup]]\nname = 'l'\n{keys}"))]).expect("valid");
     let Some(Row::Lookup(lookup)) = document.rows().next().cloned() else { panic!("no lookup") };
-    Request { lookup, called: "+12025550122".parse().expect("valid"), caller: "+13125550100".parse().ok() }
+    Request {
+        lookup,
+        called: "+12025550122".parse().expect("valid"),
+        caller: "+13125550100".parse().ok(),
+        description: None,
+    }
 }
 
 fn ported() -> Answer {

@@ -139,6 +139,9 @@ pub struct ExternalCallHints<'a> {
     pub ported: Option<Ported>,
     /// The trunks that a lookup chose for the dialled number, in order, instead of those of the plan's route.
     pub route: &'a [String],
+    /// Where a lookup has decided to send the call instead. For a DID they replace its destinations, and its owner pays
+    /// as for a forwarding. For another number only one number counts, for which the caller pays.
+    pub destinations: &'a [Destination],
     /// The call may be a callback from an emergency service, so it reaches the dialled DID whatever blocks it.
     pub is_callback: bool,
     /// The SIP users and trunks whose emergency calls presented the dialled number, the latest first.

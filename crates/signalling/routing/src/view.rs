@@ -452,7 +452,7 @@ impl View {
     }
 
     /// Screens and routes the outside number of an `attempt` again, after a lookup has found it `ported`. The payers
-    /// stay the same. `query.origin` placed the call.
+    /// stay the same. `query.origin` placed the call, and `route` are the trunks that a lookup chose, if any.
     ///
     /// # Errors
     /// As [`View::plan`].
@@ -461,23 +461,24 @@ impl View {
         query: &Query<'_>,
         attempt: &Attempt,
         ported: Ported,
+        route: &[String],
     ) -> Result<PlannedAttempts, Refusal> {
-        crate::plan::ported(self, query, attempt, ported)
+        crate::plan::ported(self, query, attempt, ported, route)
     }
 
     /// Plans a call and explains the decision on every trunk considered, even if the call is refused.
     pub fn explain(&self, query: &Query<'_>) -> (Result<PlannedAttempts, Refusal>, Vec<crate::Candidate>) {
-        self.explain_from(CallerId::presented(query.caller), query)
+        self.explain_with(CallerId::presented(query.caller), ExternalCallHints::default(), query)
     }
 
-    /// Like [`View::explain`], with the caller ID of [`View::plan_from`].
-    pub fn explain_from(
+    /// Like [`View::explain`], with the caller ID and the hints of [`View::plan_with`].
+    pub fn explain_with(
         &self,
         caller: CallerId,
+        hints: ExternalCallHints<'_>,
         query: &Query<'_>,
     ) -> (Result<PlannedAttempts, Refusal>, Vec<crate::Candidate>) {
-        let (result, candidates) =
-            crate::plan::plan(self, &Query { explain: true, ..*query }, caller, ExternalCallHints::default(), None);
+        let (result, candidates) = crate::plan::plan(self, &Query { explain: true, ..*query }, caller, hints, None);
         match result {
             Ok(plan) => {
                 let candidates = plan.candidates.clone();

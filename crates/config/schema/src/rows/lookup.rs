@@ -1,12 +1,15 @@
 //! `[[lookup]]`: an external server that is queried about a call before it is routed.
 
+use super::webhook::{WebhookSecret, secret};
 use super::{Gateway, Name, Transport, words};
 use crate::column::field::FieldDeclaration;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{NAME_SYNTAX, PASSWORD_SYNTAX, PREFIX_LIST_SYNTAX, TEXT_SYNTAX, keyword, number, seconds};
+use crate::column::syntax::{
+    NAME_SYNTAX, PASSWORD_SYNTAX, PREFIX_LIST_SYNTAX, TEXT_SYNTAX, ValueSyntax, keyword, number, seconds,
+};
 use crate::column::table::{table, tagged};
 use crate::column::value::{SpannedTomlValue, ValueResult, http_url, problem, split_host_port, text, words};
-use crate::digits::Prefix;
+use crate::digits::{E164, Prefix};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
@@ -23,6 +26,8 @@ words! {
         Route = "route",
         /// The call's STIR/SHAKEN signature (RFC 8224).
         Signature = "signature",
+        /// Whether the call is rejected, and its destination, caller ID, trunks and headers.
+        Decision = "decision",
     }
 }
 
@@ -57,7 +62,7 @@ table! {
         /// Unique name. Lookups run one after the other, in the order of their names.
         name: Name = NAME_SYNTAX.required(),
         /// `sip:HOST:PORT`, optionally with `;transport=tcp` or `tls`; an HTTP or HTTPS URL with `{called}` or
-        /// `{caller}`; or for ENUM `dns:ZONE` or `dns://ADDRESS:PORT/ZONE`.
+        /// `{caller}`, which a decision does not need; or for ENUM `dns:ZONE` or `dns://ADDRESS:PORT/ZONE`.
         url: Name = TEXT_SYNTAX.read_by(url).with_credentials().required(),
         /// API key of an HTTP server. It replaces `{password}` in the URL, or else is sent as a bearer token.
         password: Option<Name> = PASSWORD_SYNTAX.optional(),
@@ -65,8 +70,9 @@ table! {
         provides: Vec<LookupResult> = keyword()
             .set()
             .required()
-            .label(r#"`"lrn"`, `"name"`, `"block"`, `"route"` or `"signature"`"#)
-            .value_since("signature", 18),
+            .label(r#"`"lrn"`, `"name"`, `"block"`, `"route"` or `"signature"`, or only `"decision"`"#)
+            .value_since("signature", 18)
+            .value_since("decision", 28),
         /// The calls that it applies to. Inbound calls are those to your DIDs.
         calls: LookupCalls = keyword().or(LookupCalls::Outbound).always_exported(),
         /// Restricts it to called numbers with these prefixes.
@@ -95,6 +101,13 @@ table! {
         /// Status codes that count as a failure instead of having their usual meaning.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         fail_on: Vec<u16> = number(201..=699).called("status codes").set().since(18),
+        /// The headers of the caller's INVITE that a [decision](../routing/decisions.md) gets, at most 16.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        headers: Vec<Name> = NAME_SYNTAX.called("header names").set().at_most(16, "send fewer headers").since(28),
+        /// The key that signs the requests for decisions, like that of a webhook: `whsec_` followed by Base64.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        secret: Option<WebhookSecret> =
+            ValueSyntax::new("text", secret, WebhookSecret::text).secret().optional().since(28),
     }
 }
 
@@ -109,22 +122,30 @@ impl Lookup {
     pub fn provides(&self, result: LookupResult) -> bool {
         self.provides.contains(&result)
     }
+
+    /// Whether `calls`, `prefixes`, `trunks` and `accounts` select a call. An inbound call is one to a DID, and
+    /// `account` is then that of the DID.
+    #[must_use]
+    pub fn applies_to(&self, called: E164, is_inbound: bool, trunk: Option<&Name>, account: Option<&Name>) -> bool {
+        let is_listed =
+            |names: &[Name], name: Option<&Name>| names.is_empty() || name.is_some_and(|name| names.contains(name));
+        let excluding = if is_inbound { LookupCalls::Outbound } else { LookupCalls::Inbound };
+        self.calls != excluding
+            && (self.prefixes.is_empty() || self.prefixes.iter().any(|prefix| prefix.begins(called.digits())))
+            && is_listed(&self.trunks, trunk)
+            && is_listed(&self.accounts, account)
+    }
 }
 
 impl LookupResult {
-    /// All results.
-    pub const ALL: [Self; 5] = [Self::Lrn, Self::Name, Self::Block, Self::Route, Self::Signature];
-
-    /// The configuration key for the place of this result in an HTTP answer.
-    pub(crate) const fn field_key(self) -> &'static str {
-        match self {
-            Self::Lrn => "lrn_field",
-            Self::Name => "name_field",
-            Self::Block => "block_field",
-            Self::Route => "route_field",
-            Self::Signature => "signature_field",
-        }
-    }
+    /// The results that have a place in an HTTP answer, each with the configuration key for that place.
+    const FIELD_KEYS: [(Self, &'static str); 5] = [
+        (Self::Lrn, "lrn_field"),
+        (Self::Name, "name_field"),
+        (Self::Block, "block_field"),
+        (Self::Route, "route_field"),
+        (Self::Signature, "signature_field"),
+    ];
 }
 
 /// The server of a lookup, by the scheme of its URL.
@@ -174,16 +195,14 @@ impl LookupServer {
 }
 
 fn pointers() -> FieldDeclaration<Vec<(LookupResult, Name)>> {
-    let of = |result: LookupResult, meaning| {
-        (result, TEXT_SYNTAX.read_by(pointer).field().named(result.field_key(), meaning))
-    };
-    let (signature, field) =
-        of(LookupResult::Signature, "JSON Pointer to the Identity value, if it is not `/signature`");
+    let of = |(result, key), meaning| (result, TEXT_SYNTAX.read_by(pointer).field().named(key, meaning));
+    let [lrn, name, block, route, signature] = LookupResult::FIELD_KEYS;
+    let (signature, field) = of(signature, "JSON Pointer to the Identity value, if it is not `/signature`");
     tagged(vec![
-        of(LookupResult::Lrn, "JSON Pointer to the LRN in an HTTP answer, if it is not `/lrn`"),
-        of(LookupResult::Name, "JSON Pointer to the caller's name, if it is not `/name`"),
-        of(LookupResult::Block, "JSON Pointer to the flag that blocks the call, if it is not `/block`"),
-        of(LookupResult::Route, "JSON Pointer to the list of trunks, if it is not `/route`"),
+        of(lrn, "JSON Pointer to the LRN in an HTTP answer, if it is not `/lrn`"),
+        of(name, "JSON Pointer to the caller's name, if it is not `/name`"),
+        of(block, "JSON Pointer to the flag that blocks the call, if it is not `/block`"),
+        of(route, "JSON Pointer to the list of trunks, if it is not `/route`"),
         (signature, field.since(18)),
     ])
 }
@@ -196,7 +215,7 @@ fn check(row: &Lookup, fields: &FieldReader<'_, '_>) {
     if row.provides(LookupResult::Route) && row.routes.is_empty() {
         fields.wrong("routes", "a lookup that provides the route needs `routes`", "list the trunks that it may choose");
     }
-    if !row.provides(LookupResult::Route) && !row.routes.is_empty() {
+    if !row.provides(LookupResult::Route) && !row.provides(LookupResult::Decision) && !row.routes.is_empty() {
         fields.wrong("routes", "`routes` has no effect", "add \"route\" to `provides`, or remove `routes`");
     }
     let chooses_carrier = row.provides(LookupResult::Lrn) || row.provides(LookupResult::Route);
@@ -217,13 +236,43 @@ fn check(row: &Lookup, fields: &FieldReader<'_, '_>) {
         );
     }
     check_status_codes(row, server.as_ref(), fields);
+    if row.provides(LookupResult::Decision) {
+        check_decision(row, server.as_ref(), fields);
+    } else {
+        for key in ["headers", "secret"].into_iter().filter(|key| fields.has(key)) {
+            fields.wrong(key, &format!("`{key}` is for decisions"), "remove it, or write `provides = [\"decision\"]`");
+        }
+        if server == Some(LookupServer::Http) && !row.url.contains("{called}") && !row.url.contains("{caller}") {
+            fields.wrong("url", "the URL contains no number", "put {called} or {caller} in its path or query");
+        }
+    }
     if server != Some(LookupServer::Http) {
-        let keys = LookupResult::ALL.map(LookupResult::field_key);
+        let keys = LookupResult::FIELD_KEYS.map(|(_, key)| key);
         for key in keys.into_iter().chain(["password"]).filter(|key| fields.has(key)) {
             fields.wrong(key, &format!("`{key}` is for HTTP lookups"), "remove it");
         }
     } else if row.url.contains("{password}") && !fields.has("password") {
         fields.wrong("url", "`url` contains {password}, but the lookup has no `password`", "write `password`");
+    }
+}
+
+fn check_decision(row: &Lookup, server: Option<&LookupServer>, fields: &FieldReader<'_, '_>) {
+    if row.provides.len() > 1 {
+        fields.wrong("provides", "a lookup that decides provides nothing else", "add another lookup for the others");
+    }
+    if server != Some(&LookupServer::Http) {
+        fields.wrong("url", "a decision needs an HTTP server", "write for example \"https://rules.example/call\"");
+    }
+    if row.cache_seconds > 0 {
+        fields.wrong("cache_seconds", "a decision is for one call and cannot be cached", "remove `cache_seconds`");
+    }
+    for key in LookupResult::FIELD_KEYS.map(|(_, key)| key).into_iter().filter(|key| fields.has(key)) {
+        fields.wrong(key, &format!("`{key}` has no effect on a decision"), "remove it");
+    }
+    let is_credential =
+        |name: &&Name| ["Authorization", "Proxy-Authorization"].iter().any(|known| known.eq_ignore_ascii_case(name));
+    if let Some(name) = row.headers.iter().find(is_credential) {
+        fields.wrong("headers", &format!("`{name}` contains the caller's credentials"), "remove it from `headers`");
     }
 }
 
@@ -254,9 +303,6 @@ fn url(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
             if filled.contains(['{', '}']) || authority.contains('{') {
                 let hint = "write {called}, {caller} or {password}, in the path or the query";
                 return problem(value, "the URL has an unknown or misplaced placeholder", hint);
-            }
-            if !url.contains("{called}") && !url.contains("{caller}") {
-                return problem(value, "the URL contains no number", "put {called} or {caller} in its path or query");
             }
             Ok(url.into())
         }

@@ -50,6 +50,11 @@ fn lookup_that_cannot_work_is_rejected() {
         ("url = 'dns:e164.arpa'\nprovides = 'name'", "ENUM provides only"),
         ("url = 'dns:e164.arpa'\nprovides = 'lrn'\nno_data_on = [503]", "is for SIP and HTTP lookups"),
         ("url = 'sip:h'\nprovides = 'signature'\ncache_seconds = 5", "cannot be cached"),
+        ("url = 'sip:h'\nprovides = 'decision'", "needs an HTTP server"),
+        ("url = 'https://h/'\nprovides = ['decision', 'block']", "provides nothing else"),
+        ("url = 'https://h/'\nprovides = 'decision'\ncache_seconds = 5", "cannot be cached"),
+        ("url = 'https://h/'\nprovides = 'decision'\nheaders = ['authorization']", "the caller's credentials"),
+        ("url = 'https://h/{called}'\nprovides = 'lrn'\nheaders = ['X-A']", "is for decisions"),
         ("url = 'sip:h'\nprovides = 'lrn'\nblock_on = [403]", "has no effect"),
         ("url = 'sip:h'\nprovides = 'block'\nblock_on = [403]\nfail_on = [403]", "403 has two meanings"),
     ] {

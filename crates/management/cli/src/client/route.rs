@@ -29,8 +29,8 @@ pub(crate) struct RouteArguments {
     /// Show the INVITE that each attempt would send, and the trunk rules that acted on it.
     #[arg(long)]
     invite: bool,
-    /// A header of the caller's INVITE, as `Name: value`; may be repeated.
-    #[arg(long, value_name = "HEADER", requires = "invite")]
+    /// A header of the caller's INVITE, as `Name: value`, for decisions by lookups and for `--invite`; may be repeated.
+    #[arg(long, value_name = "HEADER")]
     header: Vec<String>,
     /// The caller's SDP offer, or an empty file for none. By default it has the common audio codecs.
     #[arg(long, value_name = "FILE", requires = "invite")]

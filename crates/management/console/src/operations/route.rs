@@ -21,7 +21,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
             Ok(route) => result(&cx, &route),
             Err(problem) => ui::problem(&problem),
         },
-        None => ui::empty("Where would a call go?", "The test runs the same code as a real call, but sends nothing."),
+        None => ui::empty("Where would a call go?", "The test runs the same code as a real call, but places none."),
     };
     cx.page("Route tester", html! { (ui::filters(&cx, "Test the route", fields)) (result) })
 }
@@ -30,11 +30,8 @@ async fn plan(cx: &Cx, trunk: &str, called: &str) -> Result<Route, Problem> {
     let (caller, at) = (cx.value("caller").map(str::to_owned), cx.time("at")?.map(show_time));
     let query = RouteQuery { trunk: trunk.to_owned(), called: called.to_owned(), caller, at, ..RouteQuery::default() };
     let view = cx.view();
-    let route = explain::with_credit(
-        explain::route(&view, &cx.control().quality(), &query, None)?,
-        &view,
-        &cx.tables().ledger(),
-    );
+    let route = explain::route(&view, cx.control(), &query).await?;
+    let route = explain::with_credit(route, &view, &cx.tables().ledger());
     Ok(explain::with_health(route, &cx.control().own_trunks().await.unwrap_or_default()))
 }
 

@@ -1,58 +1,43 @@
 //! Explains a routing decision: `routing` plans the call and records every candidate, and this module formats the
 //! result.
 
+use crate::ControlPlane;
 use crate::billing::accounts;
 use crate::billing::ledger_entries::bundle_step;
+use crate::routes::decision::{self, ExplainedDecision};
 use crate::routes::invite_preview;
 use api::Problem;
 use api::{now, parse_time};
+use call::NodeContext;
+use call::decision::UndecidedCall;
 use call::preview::PreviewCallerInvite;
-use call::{LocalListeners, NodeContext, Settings};
 use ledger::credit::Money;
 use ledger::{Ledger, shown};
+use primitives::clock::Wall;
 use rating::{Charge, ChargeRole};
 use routing::plan::{AttemptTarget, CallOrigin, Query};
-use routing::{Attempt, CarrierRuntimeState, View};
+use routing::{Attempt, ExternalCallHints, View};
 use rules::NumberField;
-use schema::Country;
+use schema::{Country, LookupResult};
 use std::collections::BTreeSet;
 use trunk::OutgoingCallerIdentity;
 use trunk::caller::IncomingCallerIdentity;
 use trunk::translate::{self, DialledNumber};
 
-/// Plans a call without placing it. The INVITEs can be shown only with the settings and listeners of a `node`.
+/// Plans a call without placing it. Of the lookups, it asks only those that decide calls.
 ///
 /// # Errors
-/// 400 for an invalid time or number, 404 for an unknown trunk or user.
-pub fn route(
-    view: &View,
-    quality: &CarrierRuntimeState,
-    query: &api::RouteQuery,
-    node: Option<(&Settings, &LocalListeners)>,
-) -> Result<api::Route, Problem> {
-    let at = match &query.at {
-        None => now(),
-        Some(text) => parse_time(text).ok_or_else(|| {
-            Problem::new(400, format!("`{text}` is not a valid time"))
-                .field("at")
-                .hint("write it as 2026-01-31T12:00:00Z")
-        })?,
-    };
-    let origin = match (view.trunk(&query.trunk), view.user(&query.trunk)) {
-        (Some(trunk), _) => CallOrigin::Trunk(trunk),
-        (None, Some(user)) => CallOrigin::User(user),
-        (None, None) => {
-            let what = format!("there is no trunk or user `{}`", query.trunk);
-            return Err(Problem::new(404, what).field("trunk").hint("`tandem trunks` lists the trunks"));
-        }
-    };
+/// 400 for an invalid time or header, 404 for an unknown trunk or user.
+pub async fn route(view: &View, control: &dyn ControlPlane, query: &api::RouteQuery) -> Result<api::Route, Problem> {
+    let at = read_time(query)?;
+    let origin = find_origin(view, &query.trunk)?;
     let notation = view.notation(origin);
     let called = with_context(&query.called, |number, area| translate::called_in_context(view, origin, number, area));
     let caller_id = |text: &str| with_context(text, |number, area| translate::in_context(number, area, &notation));
     let (caller, asserted) =
         (caller_id(query.caller.as_deref().unwrap_or("")), query.asserted.as_deref().map(caller_id));
     let presented = IncomingCallerIdentity { from: &caller, asserted: asserted.as_deref(), privacy: false, notation };
-    let identity = trunk::caller::of_origin(view, origin, &presented);
+    let mut identity = trunk::caller::of_origin(view, origin, &presented);
     let read = match translate::called(view, origin, &called) {
         Ok(read) => read,
         Err(why) => {
@@ -60,38 +45,96 @@ pub fn route(
             return Ok(api::Route { revision: view.revision, refused, sip_code: Some(404), ..api::Route::default() });
         }
     };
-    let shown = identity.asserted.as_deref().or(identity.from.as_deref()).unwrap_or_default();
-    let asked =
-        Query { origin, called: &read.number, caller: shown, at, seed: 0, explain: true, quality: Some(quality) };
-    let mut steps = steps(&called, &read, notation.country, shown);
+    let mut steps = steps(&called, &read, notation.country, presented_number(&identity));
     if let Some((_, acted)) = translate::called_by_rule(view, origin, &called) {
         steps.insert(0, invite_preview::rule_text(0, &query.trunk, acted.rule, &acted.what));
     }
+    let asserted = asserted.as_ref().map(|number| format!("<sip:{number}@caller.invalid>"));
+    let mut headers = invite_preview::headers(query.headers.as_deref().unwrap_or_default())?;
+    headers.extend(asserted.as_deref().map(|address| ("P-Asserted-Identity", address)));
+
+    let makes_lookups = !view.may_be_emergency(&read.number) && !view.is_suspended(origin.account());
+    let mut decided = ExplainedDecision::default();
+    if makes_lookups && let Ok(called) = read.number.parse() {
+        let call = UndecidedCall { view, origin, called, identity: &identity, at };
+        decided = decision::ask_lookups(control, call, &headers).await?;
+    }
+    steps.append(&mut decided.steps);
+    if let Some((code, reason)) = decided.rejection {
+        let route = api::Route { revision: view.revision, called: Some(read.number), steps, ..api::Route::default() };
+        return Ok(api::Route { refused: Some(reason.to_owned()), sip_code: Some(code), ..route });
+    }
+    let accepted = decided.accepted.unwrap_or_default();
+    call::decision::present_caller(&accepted, &mut identity);
+    let destinations = call::decision::parse_destinations(&accepted);
+    let hints = ExternalCallHints { route: &accepted.trunks, destinations: &destinations, ..Default::default() };
+
+    let quality = control.quality();
+    let shown = presented_number(&identity);
+    let asked =
+        Query { origin, called: &read.number, caller: shown, at, seed: 0, explain: true, quality: Some(&quality) };
     steps.extend(view.describe_class(identity.caller_id(), &read.number, at));
-    let mut route = answer(view, &asked, &identity);
-    if route.emergency {
-        steps.push("it is an emergency call".to_owned());
-    } else if !view.tables().lookups().is_empty() {
-        steps.push("lookups: not queried here, so a real call may be blocked or take another route".to_owned());
-    }
-    let verifies = origin.trunk().is_some_and(|trunk| trunk.stir().verify >= schema::Verification::RejectInvalid);
-    if verifies && !route.emergency {
-        steps.push("STIR/SHAKEN: not verified here, so the trunk's `verify` may reject a real call".to_owned());
-    }
+    let mut route = answer(view, &asked, hints, &identity);
+    steps.extend(list_caveats(view, origin, route.emergency));
     steps.append(&mut route.steps);
-    if let Some((settings, locals)) = node.filter(|_| query.invite) {
-        let asserted = asserted.as_ref().map(|number| format!("<sip:{number}@caller.invalid>"));
-        let mut headers = invite_preview::headers(query.headers.as_deref().unwrap_or_default())?;
-        headers.extend(asserted.as_deref().map(|address| ("P-Asserted-Identity", address)));
-        let (sdp, is_emergency) = (query.sdp.as_deref(), route.emergency);
-        let sample =
-            PreviewCallerInvite { origin, called: &called, caller: &caller, headers: &headers, sdp, is_emergency };
-        let planned = view.explain_from(identity.caller_id(), &asked).0.into_iter().flat_map(|plan| plan.attempts);
-        for (planned, shown) in planned.zip(&mut route.attempts) {
+    if query.invite
+        && let Some((settings, locals)) = control.call_settings()
+    {
+        let sample = PreviewCallerInvite {
+            origin,
+            called: &called,
+            caller: &caller,
+            headers: &headers,
+            sdp: query.sdp.as_deref(),
+            is_emergency: route.emergency,
+            decision: Some(&accepted),
+        };
+        let planned = view.explain_with(identity.caller_id(), hints, &asked).0;
+        for (planned, shown) in planned.into_iter().flat_map(|plan| plan.attempts).zip(&mut route.attempts) {
             invite_preview::add(&NodeContext { view, settings, locals }, at, &sample, &planned, shown)?;
         }
     }
     Ok(api::Route { called: Some(read.number.clone()), steps, ..route })
+}
+
+fn read_time(query: &api::RouteQuery) -> Result<Wall, Problem> {
+    let Some(text) = &query.at else { return Ok(now()) };
+    parse_time(text).ok_or_else(|| {
+        Problem::new(400, format!("`{text}` is not a valid time")).field("at").hint("write it as 2026-01-31T12:00:00Z")
+    })
+}
+
+fn find_origin<'v>(view: &'v View, name: &str) -> Result<CallOrigin<'v>, Problem> {
+    match (view.trunk(name), view.user(name)) {
+        (Some(trunk), _) => Ok(CallOrigin::Trunk(trunk)),
+        (None, Some(user)) => Ok(CallOrigin::User(user)),
+        (None, None) => {
+            let what = format!("there is no trunk or user `{name}`");
+            Err(Problem::new(404, what).field("trunk").hint("`tandem trunks` lists the trunks"))
+        }
+    }
+}
+
+fn presented_number(identity: &OutgoingCallerIdentity) -> &str {
+    identity.asserted.as_deref().or(identity.from.as_deref()).unwrap_or_default()
+}
+
+/// Says what a real call goes through that the explanation leaves out.
+fn list_caveats(view: &View, origin: CallOrigin<'_>, is_emergency: bool) -> Vec<String> {
+    if is_emergency {
+        return vec!["it is an emergency call".to_owned()];
+    }
+    let mut caveats = Vec::new();
+    let lookups = view.tables().lookups();
+    let deciding = lookups.values().filter(|row| row.provides(LookupResult::Decision)).count();
+    if deciding < lookups.len() {
+        let which = if deciding > 0 { "other lookups" } else { "lookups" };
+        caveats.push(format!("{which}: not queried here, so a real call may be blocked or take another route"));
+    }
+    if origin.trunk().is_some_and(|trunk| trunk.stir().verify >= schema::Verification::RejectInvalid) {
+        caveats.push("STIR/SHAKEN: not verified here, so the trunk's `verify` may reject a real call".to_owned());
+    }
+    caveats
 }
 
 /// A number of a query, made international by `read` if it has a `phone-context`.
@@ -153,9 +196,14 @@ fn steps(dialled: &str, read: &DialledNumber, country: Option<Country>, caller: 
     vec![how, shown]
 }
 
-fn answer(view: &View, query: &Query<'_>, identity: &OutgoingCallerIdentity) -> api::Route {
+fn answer(
+    view: &View,
+    query: &Query<'_>,
+    hints: ExternalCallHints<'_>,
+    identity: &OutgoingCallerIdentity,
+) -> api::Route {
     let revision = view.revision;
-    let (planned, candidates) = view.explain_from(identity.caller_id(), query);
+    let (planned, candidates) = view.explain_with(identity.caller_id(), hints, query);
     let mut seen = std::collections::BTreeSet::new();
     let candidates = candidates
         .into_iter()
@@ -208,7 +256,7 @@ fn earnings(view: &View, sale: &routing::CallRatingInputs<'_>) -> Option<(String
 }
 
 /// A warning if an attempt earns money on the standard call, but loses money on a short one.
-fn short_call_loss(view: &View, attempt: &Attempt, originator: &str, at: primitives::clock::Wall) -> Option<String> {
+fn short_call_loss(view: &View, attempt: &Attempt, originator: &str, at: Wall) -> Option<String> {
     const SHORT_CALL_LOSS_CHECK_SECONDS: u64 = 6;
     let deal = view.deal(&attempt.sale(originator, at)).filter(|_| attempt.plan.is_some())?;
     let (sold, bought) = (deal.sold?, deal.bought?);

@@ -322,7 +322,7 @@ async fn route(
     QueryParameters(query): QueryParameters<RouteQuery>,
 ) -> TablesReply<api::Route> {
     let view = state.tables.view();
-    let route = explain::route(&view, &state.control.quality(), &query, state.control.call_settings())?;
+    let route = explain::route(&view, &*state.control, &query).await?;
     let route = explain::with_credit(route, &view, &state.tables.ledger());
     // Use only local state: an explanation should not wait for other nodes.
     let standing = state.control.own_trunks().await.unwrap_or_default();

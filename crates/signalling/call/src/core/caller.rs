@@ -5,7 +5,7 @@ use crate::context::NodeContextWithTime;
 use crate::core::leg::Leg;
 use crate::identity::numbers;
 use crate::identity::source::TrunkOrUser;
-use crate::record::{EmergencyRole, Findings, StirRecord};
+use crate::record::{AcceptedDecision, EmergencyRole, Findings, StirRecord};
 use primitives::clock::Wall;
 use schema::{Account, E164, Ported};
 use sip::session_timer::SessionTimerPolicy;
@@ -155,6 +155,18 @@ impl Caller {
     /// The dialled number with its LRN, if that comes from a lookup or a trusted peer.
     pub(crate) fn ported(&self) -> Option<Ported> {
         Some(Ported { lrn: self.findings.as_ref()?.lrn()?, number: self.called.parse().ok()? })
+    }
+
+    /// What a lookup has decided for the call, until it is answered.
+    pub(crate) fn decision(&self) -> Option<&AcceptedDecision> {
+        self.findings.as_ref()?.decision.as_deref()
+    }
+
+    /// Replaces the caller ID with the one that a lookup has decided, if any.
+    pub(crate) fn present_decided_number(&mut self) {
+        let Some(decision) = self.findings.as_ref().and_then(|findings| findings.decision.as_deref()) else { return };
+        crate::decision::present_caller(decision, &mut self.identity);
+        self.hidden = self.identity.privacy || self.identity.from.is_none();
     }
 
     /// Whether an attempt transfers or redirects this caller's call to an emergency number.

@@ -11,6 +11,7 @@ use crate::identity::numbers;
 use crate::identity::source::TrunkOrUser;
 use crate::message::body;
 use crate::message::headers::{HeaderForwardingRule, treatment};
+use crate::record::DecidedHeader;
 use bytes::Bytes;
 use schema::{PeerNumberNotation, Trunk};
 use sip::addr::NameAddr;
@@ -57,6 +58,8 @@ pub(crate) struct TopologyHiding<'a> {
     refer_to: Option<String>,
     /// Further headers that are not forwarded.
     omitted: &'static [&'static str],
+    /// The headers that a lookup has decided, which replace those of the same names.
+    decided: &'a [DecidedHeader],
     /// Set in a call with a carrier: the `pass_headers` of both parties, which extend the allow-list.
     allowed: Option<[&'a [schema::Name]; 2]>,
 }
@@ -95,6 +98,7 @@ impl<'a> TopologyHiding<'a> {
                 && invite.method() == Method::Invite,
             refer_to: None,
             omitted: &[],
+            decided: &[],
         }
     }
 
@@ -138,6 +142,7 @@ impl<'a> TopologyHiding<'a> {
                 .then(|| [receiver, party(core, to.other())].map(|party| pass_headers(env, party.as_ref()))),
             refer_to: None,
             omitted: &[],
+            decided: &[],
         }
     }
 
@@ -151,11 +156,24 @@ impl<'a> TopologyHiding<'a> {
         Self { omitted, ..self }
     }
 
+    /// Writes these headers in place of those of the same names.
+    pub(crate) fn with_decided(self, decided: &'a [DecidedHeader]) -> Self {
+        Self { decided, ..self }
+    }
+
+    fn is_omitted(&self, name: &[u8]) -> bool {
+        let is_named = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
+        self.omitted.iter().any(|omitted| is_named(omitted)) || self.decided.iter().any(|header| is_named(&header.name))
+    }
+
     /// Copies the forwardable headers, except the sender's identity.
     pub(crate) fn copy(&self, builder: &mut MessageBuilder, message: &Message) {
+        for header in self.decided {
+            header.value.iter().for_each(|value| builder.add_as(&header.name, value));
+        }
         for field in message.fields() {
             let (name, value) = (message.field_name(field), message.field_value(field));
-            if self.omitted.iter().any(|omitted| name.eq_ignore_ascii_case(omitted.as_bytes())) {
+            if self.is_omitted(name) {
                 continue;
             }
             if self.withholds(message, field.name, name) {

@@ -94,14 +94,28 @@ fn plan_as(
 ) -> Result<PlannedAttempts, Refusal> {
     let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
     let query = Query { caller: shown, ..query(env, caller.source.origin(), &caller.called, seed) };
-    let route = caller.findings.as_ref().map_or(&[][..], |findings| &findings.route);
+    let mut route = caller.findings.as_ref().map_or(&[][..], |findings| &findings.route);
+    let mut destinations = Vec::new();
+    if let Some(decision) = caller.decision() {
+        destinations = crate::decision::parse_destinations(decision);
+        if !decision.trunks.is_empty() {
+            route = &decision.trunks;
+        }
+    }
     let tested_gateway = env.settings.test_calls.gateway(&caller.call_id);
     let is_callback = caller.is_callback();
     let called_back = is_callback.then(|| caller.called.parse().ok()).flatten();
     let emergency_callers =
         &called_back.map(|did| env.settings.callbacks.callers(env.now.mono, did)).unwrap_or_default();
-    let hints =
-        ExternalCallHints { ported: caller.ported(), route, is_callback, emergency_callers, tested_gateway, ..hints };
+    let hints = ExternalCallHints {
+        ported: caller.ported(),
+        route,
+        destinations: &destinations,
+        is_callback,
+        emergency_callers,
+        tested_gateway,
+        ..hints
+    };
     let plan = |hints| env.view.plan_with(caller.identity.caller_id(), hints, &query);
     match plan(hints) {
         // A routing number without a route is ignored (RFC 4694 §5.1).

@@ -1,5 +1,7 @@
 //! External lookups: which ones apply to a call, and what their answers do to it.
 
+mod decision;
+
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
@@ -12,7 +14,7 @@ use crate::setup::gate;
 use lookup::{Answer, Failure, Outcome, Request};
 use rating::ChargeRole;
 use routing::{Attempt, View};
-use schema::{E164, Gateway, Lookup, LookupCalls, LookupFallback, LookupResult, Name, Ported, Trunk};
+use schema::{E164, Gateway, Lookup, LookupFallback, LookupResult, Name, Ported};
 use sip::uri::split_host_port;
 use trunk::caller::DisplayNamePolicy;
 
@@ -29,7 +31,8 @@ const LRN_BLOCKED: LookupRejection = LookupRejection { code: 403, q850: 21, reas
 const LOOKUP_FAILED: LookupRejection = LookupRejection { code: 503, q850: 41, reason: "lookup failed" };
 
 /// The first lookup that applies to the call, has not been made, and could provide a result that is still missing. A
-/// second lookup for the same result is thereby a backup of the first.
+/// second lookup for the same result is thereby a backup of the first. A decision comes before all others, because it
+/// may change the numbers that they ask about.
 pub(crate) fn next(core: &CommonState, env: &NodeContextWithTime<'_>, caller: &Caller) -> Option<Request> {
     let lookups = env.view.tables().lookups();
     // Providers charge per query, and a suspended account's call is rejected anyway.
@@ -40,18 +43,26 @@ pub(crate) fn next(core: &CommonState, env: &NodeContextWithTime<'_>, caller: &C
     let (called, shown) = (caller.called.parse::<E164>().ok()?, caller.number());
     let (did, none) = (env.view.number_from(caller.source.origin(), called), Findings::default());
     let known = caller.findings.as_deref().unwrap_or(&none);
+    if let Some(request) = decision::next_request(core, env, caller, called, known) {
+        return Some(request);
+    }
     let account = did.map_or_else(|| Some(caller.source.account()), |did| did.account.clone());
-    let applies = |row: &Lookup| applies(row, called, did.is_some(), caller.source.origin().trunk(), account.as_ref());
+    let trunk = caller.source.origin().trunk().map(|trunk| &trunk.name);
+    let applies = |row: &Lookup| row.applies_to(called, did.is_some(), trunk, account.as_ref());
+    // The decided number gets its lookups as a forwarded attempt.
+    let keeps_number = known.decision.as_ref().is_none_or(|decision| decision.destinations.is_empty());
+    let keeps_trunks = known.decision.as_ref().is_none_or(|decision| decision.trunks.is_empty());
     let is_missing = |result: &LookupResult| match result {
-        LookupResult::Lrn => did.is_none() && !known.is_dipped && env.view.lrn(called).is_none(),
+        LookupResult::Lrn => keeps_number && did.is_none() && !known.is_dipped && env.view.lrn(called).is_none(),
         LookupResult::Name => shown.is_some() && !caller.hidden && known.caller_name.is_empty(),
-        LookupResult::Route => did.is_none() && known.route.is_empty(),
+        LookupResult::Route => keeps_number && keeps_trunks && did.is_none() && known.route.is_empty(),
         LookupResult::Block => true,
-        LookupResult::Signature => lacks_signature(core, env, caller, known),
+        LookupResult::Signature => keeps_number && lacks_signature(core, env, caller, known),
+        LookupResult::Decision => false,
     };
     let row =
         lookups.values().find(|row| applies(row) && row.provides.iter().any(is_missing) && !is_made(known, row))?;
-    Some(Request { lookup: row.clone(), called, caller: shown })
+    Some(Request { lookup: row.clone(), called, caller: shown, description: None })
 }
 
 /// Like [`next`], for the outside number of a forwarded or transferred attempt, as if its account had dialled it.
@@ -80,8 +91,8 @@ pub(crate) fn next_for(
             || (row.provides(LookupResult::Signature) && lacks_signature(core, env, caller, known))
     };
     let mut rows = lookups.values().filter(|row| is_useful(row) && !is_made(known, row));
-    let row = rows.find(|row| applies(row, called, false, trunk, Some(&payer.account)))?;
-    Some(Request { lookup: row.clone(), called, caller: caller.number() })
+    let row = rows.find(|row| row.applies_to(called, false, trunk.map(|trunk| &trunk.name), Some(&payer.account)))?;
+    Some(Request { lookup: row.clone(), called, caller: caller.number(), description: None })
 }
 
 /// Whether the call has a caller ID that neither a lookup nor the caller has signed.
@@ -103,12 +114,15 @@ fn is_made(known: &Findings, row: &Lookup) -> bool {
     known.lookups.split(' ').any(|made| made.split('=').next() == Some(&*row.name))
 }
 
-fn applies(row: &Lookup, called: E164, is_inbound: bool, trunk: Option<&Trunk>, account: Option<&Name>) -> bool {
-    let is_in = |names: &[Name], name: Option<&Name>| names.is_empty() || name.is_some_and(|name| names.contains(name));
-    row.calls != if is_inbound { LookupCalls::Outbound } else { LookupCalls::Inbound }
-        && (row.prefixes.is_empty() || row.prefixes.iter().any(|prefix| prefix.begins(called.digits())))
-        && is_in(&row.trunks, trunk.map(|trunk| &trunk.name))
-        && is_in(&row.accounts, account)
+/// Adds the outcome of a lookup to the CDR column `lookups`.
+fn add_outcome(findings: &mut Findings, row: &Lookup, outcome: &str) {
+    let separator = if findings.lookups.is_empty() { "" } else { " " };
+    findings.lookups.extend([separator, &row.name, "=", outcome]);
+}
+
+/// The outcome in a reply; `None` is a timeout.
+fn read_outcome(reply: Option<ExternalQueryReply>) -> Outcome {
+    if let Some(ExternalQueryReply::Lookup(outcome)) = reply { outcome } else { Outcome::Failed(Failure::Timeout) }
 }
 
 /// Applies the reply to a request of [`next`]; `None` is a timeout.
@@ -122,6 +136,11 @@ pub(crate) fn conclude(
     reply: Option<ExternalQueryReply>,
 ) -> Result<(), LookupRejection> {
     let Some(mut caller) = core.caller.take() else { return Ok(()) };
+    if request.description.is_some() {
+        let verdict = decision::conclude(core, env, &mut caller, request, read_outcome(reply));
+        core.caller = Some(caller);
+        return verdict;
+    }
     let name = record(core, env, caller.findings.get_or_insert_default(), request, reply);
     let caller = core.caller.insert(caller);
     name.map(|name| set_name(caller, name))
@@ -142,8 +161,9 @@ pub(crate) fn conclude_for(
         return Ok(());
     };
     let query = gate::query(env, caller.source.origin(), &attempt.plan.called, core.rng.next());
+    let trunks = caller.decision().map_or(&[][..], |decision| decision::trunks_for(decision, request.called));
     let planned =
-        verdict.and_then(|_| match ported.map(|ported| env.view.plan_ported(&query, &attempt.plan, ported)) {
+        verdict.and_then(|_| match ported.map(|ported| env.view.plan_ported(&query, &attempt.plan, ported, trunks)) {
             Some(Err(refusal)) if refusal.is_forbidden() => Err(LRN_BLOCKED),
             // A routing number without a route is ignored (RFC 4694 §5.1).
             planned => Ok(planned.and_then(Result::ok)),
@@ -166,8 +186,7 @@ fn record(
     request: &Request,
     reply: Option<ExternalQueryReply>,
 ) -> Result<Option<String>, LookupRejection> {
-    let outcome =
-        if let Some(ExternalQueryReply::Lookup(outcome)) = reply { outcome } else { Outcome::Failed(Failure::Timeout) };
+    let outcome = read_outcome(reply);
     let (row, mut name) = (&request.lookup, outcome.name());
     let result = match outcome {
         Outcome::Answered(answer) | Outcome::Cached(answer) => with_trunks(env.view, row, answer),
@@ -181,8 +200,7 @@ fn record(
         }
     };
     core.note(TraceNote::Found { what: format!("lookup {}: {text}", row.name).into() });
-    let separator = if findings.lookups.is_empty() { "" } else { " " };
-    findings.lookups.extend([separator, &row.name, "=", name]);
+    add_outcome(findings, row, name);
     match result {
         Ok(answer) if answer.is_blocked => Err(LOOKUP_BLOCKED),
         Ok(answer) => {

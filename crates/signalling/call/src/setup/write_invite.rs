@@ -161,8 +161,10 @@ pub(crate) fn forward(
     shaken::add_verstat(env, &caller, invite, attempt, &mut details);
     details.is_signed = !signatures.is_empty() || caller.stir.as_ref().is_some_and(|stir| !stir.origid.is_empty());
     let omitted = emergency::omitted_headers(&caller, attempt);
+    let decided = caller.decision().map_or(&[][..], |decision| &decision.headers);
     let sent = send(core, env, &caller, &details, attempt, content, |builder, host| {
-        TopologyHiding::of_setup(env, &caller, invite, host, &callee).without(omitted).copy(builder, invite);
+        let hiding = TopologyHiding::of_setup(env, &caller, invite, host, &callee);
+        hiding.without(omitted).with_decided(decided).copy(builder, invite);
         signatures.iter().for_each(|identity| builder.add(Name::Identity, identity));
     });
     core.caller = Some(caller);

@@ -134,6 +134,7 @@ fn adopt_caller(
         early_tags: setup.early_tags.as_slice().into(),
         ..caller
     }));
+    caller.present_decided_number();
     emergency::present_callback(caller);
     lookups::allow_name(caller);
 }

@@ -15,6 +15,7 @@ mod chaos;
 mod checkpoints;
 mod credentials;
 mod credit;
+mod decisions;
 mod dialog;
 mod did_owner;
 mod dtls_legs;

@@ -109,7 +109,7 @@ pub(super) fn is_internal(payer: &str, callee: CallOrigin<'_>) -> bool {
 
 /// The account that pays when a DID forwards a call: the DID's own account, or else that of its destination.
 pub(super) fn owner<'v>(view: &'v View, row: &'v Number) -> Option<&'v Name> {
-    row.account.as_ref().or_else(|| view.tables().owner_of(&row.to))
+    view.owner_of_did(row)
 }
 
 /// The destination to which the owner of a DID diverts it. The number that calls are diverted to keeps its own.

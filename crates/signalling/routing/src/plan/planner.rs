@@ -2,6 +2,7 @@
 
 mod attempt_context;
 mod attempts;
+mod decided;
 mod extensions;
 mod groups;
 mod routes;
@@ -115,15 +116,17 @@ fn after_answer<'a>(
     planner.finish(outcome).0
 }
 
-/// Routes the outside number of an `attempt` again, by its LRN.
+/// Routes the outside number of an `attempt` again, by its LRN. `route` are the trunks that a lookup chose for it.
 pub(crate) fn ported(
     view: &View,
     query: &Query<'_>,
     attempt: &Attempt,
     ported: Ported,
+    route: &[String],
 ) -> Result<PlannedAttempts, Refusal> {
     let mut planner = Planner {
-        hints: ExternalCallHints { ported: Some(ported), ..ExternalCallHints::default() },
+        hints: ExternalCallHints { ported: Some(ported), route, ..ExternalCallHints::default() },
+        follows_decision: true,
         is_redirect: true,
         member: attempt.member.clone(),
         room: if attempt.member.is_some() { groups::MAX_RING_GROUP_MEMBER_ATTEMPTS } else { MAX_ATTEMPTS },
@@ -147,6 +150,8 @@ struct Planner<'a> {
     hints: ExternalCallHints<'a>,
     /// The DID's own destination is being planned for an emergency callback that would otherwise be rejected.
     is_calling_back: bool,
+    /// One of [`ExternalCallHints::destinations`] is being planned for a DID.
+    follows_decision: bool,
     /// [`View::is_unlisted_emergency`] of the dialled number.
     is_unlisted_emergency: bool,
     /// The caller's country, if configured.
@@ -188,6 +193,7 @@ impl<'a> Planner<'a> {
             caller,
             hints: ExternalCallHints::default(),
             is_calling_back: false,
+            follows_decision: false,
             is_unlisted_emergency: view.is_unlisted_emergency(query.origin, query.called),
             country: view.notation(query.origin).country,
             plan: PlannedAttempts::default(),
@@ -263,6 +269,12 @@ impl<'a> Planner<'a> {
                 return Err(self.blocked("invalid caller ID"));
             }
         }
+        self.dial(dialled)
+    }
+
+    /// Screens and routes a number that the origin calls.
+    fn dial(&mut self, dialled: &Arc<str>) -> Result<(), Refusal> {
+        let view = self.view;
         let called = CalledNumber::parse(dialled)?;
         // This also holds for a call to one of our DIDs.
         gate::screen(view, self.query.origin.trunk(), &called)?;
@@ -272,6 +284,7 @@ impl<'a> Planner<'a> {
                 self.plan.number = Some(row.clone());
                 self.through_number(row, None)
             }
+            None if let [Destination::Number(number)] = self.hints.destinations => self.dial_decided_number(*number),
             None => self.by_plan(
                 self.plan_of_origin().ok_or(Refusal::NoPlan)?,
                 dialled,
@@ -381,7 +394,7 @@ impl<'a> Planner<'a> {
         if self.plan.attempts.is_empty() { Err(Refusal::NoRoute) } else { Ok(()) }
     }
 
-    /// Plans `to`, then the DID's fallback destinations. Some may fail to plan while others succeed.
+    /// Checks and charges a call to a DID, and plans its destinations.
     fn through_number(&mut self, row: &'a Arc<Number>, ring_seconds: Option<u32>) -> Result<(), Refusal> {
         self.numbers += 1;
         let reached = row.reached_as(self.reached);
@@ -408,6 +421,24 @@ impl<'a> Planner<'a> {
         if self.member.is_none() {
             self.plan.number.get_or_insert_with(|| row.clone());
         }
+        let outcome = if self.hints.destinations.is_empty() {
+            self.through_branches(row, reached, ring_seconds)
+        } else {
+            self.through_decided_destinations(row, reached)
+        };
+        self.chain.pop();
+        self.inbound.truncate(charged);
+        outcome
+    }
+
+    /// Plans `to`, then the fallback destinations of a DID that was called as `reached`. Some may fail to plan while
+    /// others succeed.
+    fn through_branches(
+        &mut self,
+        row: &'a Arc<Number>,
+        reached: E164,
+        ring_seconds: Option<u32>,
+    ) -> Result<(), Refusal> {
         let leads_on = row.by_reason.as_ref().is_some_and(|by| by.no_answer.is_some());
         let rings = row.ring_seconds.or(ring_seconds).or_else(|| leads_on.then_some(DEFAULT_RING_SECONDS));
         let rings = if self.is_diverted(row) || self.member.is_some() { ring_seconds } else { rings };
@@ -440,8 +471,6 @@ impl<'a> Planner<'a> {
             let led = DidForwardingContext { by: Some(row), ..DidForwardingContext::default() };
             leads |= self.end_at_mailbox(user, &reached.to_string().into(), led).is_ok();
         }
-        self.chain.pop();
-        self.inbound.truncate(charged);
         if leads { Ok(()) } else { first }
     }
 

@@ -28,6 +28,12 @@ impl View {
         self.reach(origin.trunk(), number).ok().flatten()
     }
 
+    /// The account that pays when a DID forwards a call: its own, or else that of its destination.
+    #[must_use]
+    pub fn owner_of_did<'v>(&'v self, did: &'v Number) -> Option<&'v schema::Name> {
+        did.account.as_ref().or_else(|| self.tables().owner_of(&did.to))
+    }
+
     /// The DID for a call that was dialled on `trunk`; `None` if a plan routes the call.
     ///
     /// Networks switch a ported number at different times. A carrier that delivers it early has switched, while our

@@ -57,8 +57,8 @@ impl<'a> Planner<'a> {
             self.note(false, || (account, format!("fraud incident {}", incident.id), reason.clone()));
             return Err(gate::FRAUD_BLOCK_REFUSAL);
         }
-        if led.by.is_none() && !self.hints.route.is_empty() {
-            return self.by_chosen_route(index, text, called);
+        if !self.hints.route.is_empty() && (led.by.is_none() || self.follows_decision) {
+            return self.by_chosen_route(index, text, called, led);
         }
         let digits = lrn.and_then(|lrn| lrn.as_lrn()).map_or(called.digits, |lrn| lrn.digits());
         let code = ported.filter(|ported| ported.lrn.as_lrn().is_none());
@@ -121,7 +121,13 @@ impl<'a> Planner<'a> {
     }
 
     /// Routes over the trunks that a lookup chose, in its order. The plan's margin and the rate decks still apply.
-    fn by_chosen_route(&mut self, index: &PlanIndex, text: &Arc<str>, called: &CalledNumber) -> Result<(), Refusal> {
+    fn by_chosen_route(
+        &mut self,
+        index: &PlanIndex,
+        text: &Arc<str>,
+        called: &CalledNumber,
+        led: DidForwardingContext<'_>,
+    ) -> Result<(), Refusal> {
         let chosen = self.hints.route;
         let item = |name: &String| RouteTrunk {
             percent: None,
@@ -138,7 +144,7 @@ impl<'a> Planner<'a> {
             order: index.order,
             policy: Default::default(),
         };
-        self.by_route(&route, text, called, DidForwardingContext::default())?;
+        self.by_route(&route, text, called, led)?;
         let choice = self.plan.attempts.iter_mut().find_map(Attempt::take_route_choice);
         self.plan.attempts.sort_by_key(|attempt| {
             attempt.target.trunk().and_then(|trunk| chosen.iter().position(|name| **name == *trunk.name))
