@@ -68,7 +68,7 @@ impl<'a> UndecidedCall<'a> {
             account: self.account().cloned(),
             trunk: self.origin.trunk().map(|trunk| trunk.name.clone()),
             user: if let CallOrigin::User(user) = self.origin { Some(user.name.clone()) } else { None },
-            is_caller_withheld: self.identity.privacy || self.identity.from.is_none(),
+            is_caller_withheld: self.identity.privacy,
             headers: chosen,
         };
         let caller = self.presented_number().parse().ok();
@@ -116,7 +116,7 @@ impl<'a> UndecidedCall<'a> {
         }
         // The call would reach another account, or a carrier, without a price.
         if !self.is_own_destination(to) {
-            return Err("`to` does not belong to the account of the DID");
+            return Err("`to` is not a user, PBX trunk or call flow of the account of the DID");
         }
         Ok(())
     }

@@ -103,7 +103,7 @@ fn read_decision(body: &[u8]) -> Result<Decision, &'static str> {
                 decision.to = Some(read_destination(value).ok_or("`to` is not a number with + or a destination")?);
             }
             "caller" => decision.caller = Some(read_number(value).ok_or("`caller` is not a number with +")?),
-            "trunks" => decision.trunks = read_trunks(value).ok_or("`trunks` is not a list of up to 16 names")?,
+            "trunks" => decision.trunks = read_trunks(value).ok_or("`trunks` is not a list of 1 to 16 names")?,
             "headers" => decision.headers = read_headers(value)?,
             // A misspelt `reject`, or an error message with status 200, must not pass as consent.
             _ => return Err("it has a key other than `reject`, `to`, `caller`, `trunks` and `headers`"),
@@ -132,7 +132,7 @@ fn read_destination(value: &Value) -> Option<Destination> {
 }
 
 fn read_trunks(value: &Value) -> Option<Vec<String>> {
-    let names = value.as_array().filter(|names| names.len() <= MAX_ROUTE_TARGETS)?;
+    let names = value.as_array().filter(|names| (1..=MAX_ROUTE_TARGETS).contains(&names.len()))?;
     let mut trunks: Vec<String> = Vec::new();
     for name in names {
         let name = name.as_str()?;
@@ -212,6 +212,7 @@ mod tests {
             r#"{"to": "sip:a@example.com"}"#,
             r#"{"caller": "anonymous"}"#,
             r#"{"trunks": "alpha"}"#,
+            r#"{"trunks": []}"#,
             r#"{"headers": {"Route": "<sip:h>"}}"#,
             r#"{"headers": {"P-Asserted-Identity": "<tel:+1>"}}"#,
             r#"{"headers": {"X-A": "1\r\nVia: x"}}"#,

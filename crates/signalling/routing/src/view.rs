@@ -359,10 +359,16 @@ impl View {
         self.screening.emergency(dialled, country).or_else(implied)
     }
 
-    /// The DIDs that forwarded a call to `dialled` on its way to an attempt, most recent first.
+    /// The DIDs that forwarded a call to `dialled` on its way to an attempt, most recent first. `decided` are its
+    /// [`ExternalCallHints::destinations`].
     #[must_use]
-    pub fn forwarders(&self, dialled: &str, attempt: &Attempt) -> SmallVec<[ForwardingNumber; 1]> {
-        crate::plan::forwarders(self, dialled, attempt)
+    pub fn forwarders(
+        &self,
+        dialled: &str,
+        decided: &[schema::Destination],
+        attempt: &Attempt,
+    ) -> SmallVec<[ForwardingNumber; 1]> {
+        crate::plan::forwarders(self, dialled, decided, attempt)
     }
 
     /// Whether the DIDs on the path of a call to `dialled` make `next` the fallback when `failed` fails for this

@@ -7,7 +7,7 @@ use crate::identity::numbers;
 use crate::identity::source::TrunkOrUser;
 use crate::record::{AcceptedDecision, EmergencyRole, Findings, StirRecord};
 use primitives::clock::Wall;
-use schema::{Account, E164, Ported};
+use schema::{Account, Destination, E164, Ported};
 use sip::session_timer::SessionTimerPolicy;
 use sip::{Flow, Message, Name};
 use smallvec::SmallVec;
@@ -157,9 +157,19 @@ impl Caller {
         Some(Ported { lrn: self.findings.as_ref()?.lrn()?, number: self.called.parse().ok()? })
     }
 
-    /// What a lookup has decided for the call, until it is answered.
+    /// What a lookup has decided for the call.
     pub(crate) fn decision(&self) -> Option<&AcceptedDecision> {
         self.findings.as_ref()?.decision.as_deref()
+    }
+
+    /// The destinations by which a lookup has replaced those of the dialled number.
+    pub(crate) fn decided_destinations(&self) -> Vec<Destination> {
+        self.decision().map(crate::decision::parse_destinations).unwrap_or_default()
+    }
+
+    /// The number to which a lookup has sent the call instead of the dialled one.
+    pub(crate) fn decided_number(&self) -> Option<E164> {
+        if let [Destination::Number(number)] = self.decided_destinations()[..] { Some(number) } else { None }
     }
 
     /// Replaces the caller ID with the one that a lookup has decided, if any.
@@ -211,8 +221,11 @@ impl Caller {
         self.identity = OutgoingCallerIdentity::default();
         self.options = SmallVec::new();
         self.required = SmallVec::new();
-        self.findings =
-            self.findings.take().map(|known| if known.transfer.is_some() { known } else { known.for_cdr().into() });
+        if let Some(known) = self.findings.as_deref_mut().filter(|known| known.transfer.is_none()) {
+            // The CDR's DID and caller ID depend on the decision.
+            let decision = known.decision.take();
+            *known = Findings { decision, ..known.for_cdr() };
+        }
     }
 }
 

@@ -7,14 +7,20 @@ use crate::record::{CallDirection, Destination, Extension};
 use schema::{Account, E164};
 use std::sync::Arc;
 
-fn number(called: &str) -> Option<E164> {
-    called.split(';').next()?.parse().ok()
+/// The normalised number `called`, or the DID to which a lookup has sent an outbound call.
+fn find_did_number(env: &NodeContextWithTime<'_>, caller: &Caller, called: &str) -> Option<E164> {
+    let dialled = called.split(';').next()?.parse().ok()?;
+    let is_did = |number| env.view.number(number).is_some();
+    match caller.decided_number() {
+        Some(decided) if is_did(decided) && !is_did(dialled) => Some(decided),
+        Some(_) | None => Some(dialled),
+    }
 }
 
-/// The current owner of the normalised number `called`, if that is a DID.
-pub(crate) fn owner<'e>(env: &'e NodeContextWithTime<'_>, called: &str) -> Option<&'e Arc<Account>> {
-    let row = env.view.number(number(called)?)?;
-    env.view.account(row.account.as_ref().or_else(|| env.view.tables().owner_of(&row.to))?)
+/// The current owner of the DID that the caller has called, if it has called one.
+pub(crate) fn owner<'e>(env: &'e NodeContextWithTime<'_>, caller: &Caller) -> Option<&'e Arc<Account>> {
+    let row = env.view.number(find_did_number(env, caller, &caller.called)?)?;
+    env.view.account(env.view.owner_of_did(row)?)
 }
 
 /// An extension block with only these fields; `None` unless the caller dialled a DID.
@@ -25,11 +31,12 @@ pub(super) fn fields(env: &NodeContextWithTime<'_>, caller: &Caller, destination
     // An answered call keeps its numbers only as they were received.
     let called = numbers::called(env, &caller.source, &caller.called_in).ok()?;
     // A call that was rejected before any attempt has not noted the owner.
-    let owner = caller.did_owner.as_ref().or_else(|| owner(env, &caller.called));
-    let did = number(&called).filter(|did| owner.is_some() || env.view.number(*did).is_some())?;
+    let owner = caller.did_owner.as_ref().or_else(|| owner(env, caller));
+    let did = find_did_number(env, caller, &called).filter(|did| owner.is_some() || env.view.number(*did).is_some())?;
     let did_account = owner.map(|owner| owner.name.to_string()).unwrap_or_default();
-    let shown =
-        || caller.identity.from.clone().or_else(|| numbers::shown_again(env, &caller.source, &caller.caller_in));
+    let decided = caller.decision().map(|decision| decision.caller.clone()).filter(|number| !number.is_empty());
+    let received = || numbers::shown_again(env, &caller.source, &caller.caller_in);
+    let shown = || caller.identity.from.clone().or(decided).or_else(received);
     let shown = if caller.hidden { None } else { Some(shown().unwrap_or_default()) };
     let is_foreign_login = |shown: &str| {
         trunk::caller::is_user_name(caller.source.origin(), shown) && *caller.source.account() != *did_account

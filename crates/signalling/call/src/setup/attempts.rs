@@ -31,7 +31,7 @@ impl CommonState {
         }
         let is_outbound = plan.forwarded_by.is_none() && plan.plan.is_some();
         if let Some(caller) = self.caller.as_mut().filter(|caller| !is_outbound && caller.did_owner.is_none()) {
-            caller.did_owner = incoming::owner(env, &caller.called).cloned();
+            caller.did_owner = incoming::owner(env, caller).cloned();
         }
         let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
         self.out.extend(delivery.map(crate::effect::Effect::Delivered));

@@ -58,7 +58,7 @@ fn own(
     // The tables do not show the cause of the latest fallback if several causes lead to one destination.
     let mut missed = core.setup.route.as_ref().and_then(|route| route.missed);
     let mut own = Vec::new();
-    for forwarder in env.view.forwarders(&caller.called, &attempt.plan) {
+    for forwarder in env.view.forwarders(&caller.called, &caller.decided_destinations(), &attempt.plan) {
         let reason = match missed.take_if(|_| forwarder.on_failure).or(forwarder.missed) {
             Some(missed) => diversion_reason(missed),
             None if forwarder.on_failure => "no-answer",

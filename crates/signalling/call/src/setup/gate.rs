@@ -35,7 +35,8 @@ impl CommonState {
         let is_free = self.caller.as_ref().is_some_and(|caller| caller.is_emergency_transfer(attempt));
         let wants = if is_free { CreditReservations::new() } else { credit_control::wanted(self, env, payer, plan) };
         if let Some(caller) = payer.or(self.caller.as_deref()) {
-            for pool in env.view.list_leg_pools(plan, caller.source.origin().account(), &caller.called) {
+            let decided = caller.decided_destinations();
+            for pool in env.view.list_leg_pools(plan, caller.source.origin().account(), &caller.called, &decided) {
                 self.resources.pools.add(attempt, pool);
             }
         }
@@ -95,13 +96,10 @@ fn plan_as(
     let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
     let query = Query { caller: shown, ..query(env, caller.source.origin(), &caller.called, seed) };
     let mut route = caller.findings.as_ref().map_or(&[][..], |findings| &findings.route);
-    let mut destinations = Vec::new();
-    if let Some(decision) = caller.decision() {
-        destinations = crate::decision::parse_destinations(decision);
-        if !decision.trunks.is_empty() {
-            route = &decision.trunks;
-        }
+    if let Some(decision) = caller.decision().filter(|decision| !decision.trunks.is_empty()) {
+        route = &decision.trunks;
     }
+    let destinations = caller.decided_destinations();
     let tested_gateway = env.settings.test_calls.gateway(&caller.call_id);
     let is_callback = caller.is_callback();
     let called_back = is_callback.then(|| caller.called.parse().ok()).flatten();

@@ -74,9 +74,13 @@ pub(crate) fn next_for(
     attempt: &Attempt,
 ) -> Option<Request> {
     let is_redirected = attempt.bill_to.as_ref().is_some_and(|payer| payer.role == ChargeRole::Forwarder);
-    let is_new = attempt.plan.is_some() && (payer.is_some() || is_redirected || attempt.forwarded_by.is_some());
     let (caller, lookups) = (payer.or(core.caller.as_deref())?, env.view.tables().lookups());
-    if !is_new || lookups.is_empty() || core.is_emergency() || env.view.may_be_emergency(&attempt.called) {
+    if lookups.is_empty() {
+        return None;
+    }
+    let is_forwarded = is_redirected || attempt.forwarded_by.is_some() || caller.decided_number().is_some();
+    let is_new = attempt.plan.is_some() && (payer.is_some() || is_forwarded);
+    if !is_new || core.is_emergency() || env.view.may_be_emergency(&attempt.called) {
         return None;
     }
     let (called, none) = (attempt.called.parse::<E164>().ok()?, Findings::default());
@@ -161,7 +165,10 @@ pub(crate) fn conclude_for(
         return Ok(());
     };
     let query = gate::query(env, caller.source.origin(), &attempt.plan.called, core.rng.next());
-    let trunks = caller.decision().map_or(&[][..], |decision| decision::trunks_for(decision, request.called));
+    let trunks: &[String] = match caller.decision() {
+        Some(decision) if caller.decided_number() == Some(request.called) => &decision.trunks,
+        Some(_) | None => &[],
+    };
     let planned =
         verdict.and_then(|_| match ported.map(|ported| env.view.plan_ported(&query, &attempt.plan, ported, trunks)) {
             Some(Err(refusal)) if refusal.is_forbidden() => Err(LRN_BLOCKED),

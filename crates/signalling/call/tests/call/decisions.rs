@@ -30,7 +30,9 @@ trunk = [
   { name = "bravo", egress = { gateways = ["192.0.2.3:5060"] } },
   { name = "shop-pbx", account = "shop", egress = { gateways = ["192.0.2.4:5060"] } },
 ]
-number = [{ number = "+13125550101", account = "shop", to = "number:+12025550199" }]
+number = [
+  { number = "+13125550101", account = "shop", to = "number:+12025550199", on_failure = "trunk:shop-pbx", channels = 1 },
+]
 [[screen]]
 name = "e"
 emergency = [{ number = "911", trunks = ["alpha"] }]
@@ -189,7 +191,10 @@ fn new_number_gets_the_lookups_of_a_forwarded_call_and_keeps_its_trunks() {
 #[test]
 fn inbound_call_goes_only_to_destinations_of_the_dids_account() {
     for decision in [to("trunk:shop-pbx"), over("shop-pbx", Decision::default())] {
-        assert_called(&call(SHOP_DID, decision), SHOP, SHOP_DID);
+        let world = call(SHOP_DID, decision);
+        assert_called(&world, SHOP, SHOP_DID);
+        // It is also the DID's fallback, but nothing has failed.
+        assert_eq!(invite(&world, SHOP).get(Name::Diversion), None);
     }
     for (number, decision) in [
         (SHOP_DID, to("trunk:bravo")),
@@ -236,5 +241,32 @@ fn whole_decision_survives_a_takeover_and_a_pending_one_is_repeated() {
         assert_eq!(charged(&world), "acme 0.03");
         assert_eq!(world.node.policy.inquiries.len(), 1 + usize::from(is_pending));
         assert_eq!(recorded(world), "rules=answered:to,caller,trunks,headers", "{after_ms}");
+    }
+}
+
+#[test]
+fn cdr_has_the_decided_did_and_caller_id() {
+    let mut world = call(DIALLED, Decision { caller: "+14155550100".parse().ok(), ..to(SHOP_DID) });
+    world.fail_over(SECOND);
+    world.run_for(5 * SECOND);
+    world.act(0, Agent::hang_up);
+    world.run_for(120 * SECOND);
+    let fields = &world.node.rows.iter().find(|row| row.is_final).expect("closed").extension;
+    assert_eq!(schema::E164::of_word(fields.packed_did), SHOP_DID.parse().ok());
+    assert_eq!([&fields.did_account, &fields.caller_shown], ["shop", "+14155550100"]);
+}
+
+#[test]
+fn decided_destination_takes_a_channel_of_the_did() {
+    let view = view(TABLES);
+    let origin = routing::CallOrigin::Trunk(view.trunk("pbx").expect("declared"));
+    let at = primitives::clock::Wall::default();
+    let query = routing::Query { origin, called: SHOP_DID, caller: "", at, seed: 0, explain: false, quality: None };
+    for destination in ["trunk:shop-pbx", "number:+13035550100"] {
+        let destinations = &[destination.parse().expect("valid")];
+        let hints = routing::ExternalCallHints { destinations, ..Default::default() };
+        let plan = view.plan_with(routing::CallerId::default(), hints, &query).expect("routed");
+        let pools = view.list_leg_pools(&plan.attempts[0], origin.account(), SHOP_DID, destinations);
+        assert!(pools.iter().any(|pool| pool.contains(SHOP_DID)), "{destination}: {pools:?}");
     }
 }

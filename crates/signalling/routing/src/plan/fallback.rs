@@ -118,14 +118,27 @@ pub(crate) fn stands_in(
     by_did.or_else(|| users.find_map(|user| decide(view, [failed, next], why, |search| search.through_user(user))))
 }
 
-/// The DIDs that lead from `dialled` to an attempt by their `to`, and not by a fallback.
-pub(crate) fn list_answering_dids(view: &View, dialled: &str, attempt: &Attempt) -> Vec<E164> {
+/// The number from which the tables lead to a call's attempts: the DID that a lookup has `decided` on, or else the
+/// dialled number.
+pub(super) fn find_path_start(view: &View, dialled: &str, decided: &[Destination]) -> String {
+    match decided {
+        [Destination::Number(number)] if view.number(*number).is_some() => number.to_string(),
+        _ => dialled.to_owned(),
+    }
+}
+
+/// The DIDs that lead from `dialled` to an attempt by their `to`, and not by a fallback. The `decided` destinations
+/// count as `to` of the dialled DID.
+pub(crate) fn list_answering_dids(view: &View, dialled: &str, decided: &[Destination], attempt: &Attempt) -> Vec<E164> {
     let Some(forwarder) = &attempt.forwarded_by else { return Vec::new() };
-    let dialled = E164::dialled(dialled);
+    let mut dids = Vec::new();
+    if !decided.is_empty() {
+        dids.extend(E164::dialled(dialled).and_then(|number| view.number(number)).map(|row| row.number));
+    }
+    let dialled = E164::dialled(&find_path_start(view, dialled, decided));
     let first = dialled.and_then(|number| view.number(number)).unwrap_or(forwarder);
     let mut search = ForwardingPathSearch::new(view, attempt);
     search.through_number(first, first.reached_as(dialled));
-    let mut dids = Vec::new();
     for (fork, branch) in search.found.first().into_iter().flatten() {
         if let (ForwardingDidOrUser::Did(number), ForwardingBranch::To) = (fork, branch) {
             dids.extend(view.number(*number).map(|row| row.number));

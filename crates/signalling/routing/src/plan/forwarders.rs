@@ -22,8 +22,30 @@ pub struct ForwardingNumber {
     pub missed: Option<MissedCallReason>,
 }
 
-/// The forwarding DIDs, most recent first, as Diversion lists them.
-pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> SmallVec<[ForwardingNumber; 1]> {
+/// The forwarding DIDs, most recent first, as Diversion lists them. `decided` are the destinations by which a lookup
+/// has replaced those of the dialled number.
+pub(crate) fn forwarders(
+    view: &View,
+    dialled: &str,
+    decided: &[Destination],
+    attempt: &Attempt,
+) -> SmallVec<[ForwardingNumber; 1]> {
+    if decided.is_empty() {
+        return follow_tables(view, dialled, attempt);
+    }
+    let mut found = follow_tables(view, &fallback::find_path_start(view, dialled, decided), attempt);
+    if let Some(number) = E164::dialled(dialled).filter(|number| view.number(*number).is_some()) {
+        // No fallback of that DID has applied.
+        found.retain(|forwarder| forwarder.number != number);
+        if *attempt.called != *dialled {
+            found.push(ForwardingNumber { number, on_failure: false, missed: None });
+        }
+    }
+    found
+}
+
+/// Like [`forwarders`], for a call that has followed the tables from `dialled` on.
+fn follow_tables(view: &View, dialled: &str, attempt: &Attempt) -> SmallVec<[ForwardingNumber; 1]> {
     let mut found = SmallVec::new();
     let Some(last) = &attempt.forwarded_by else { return found };
     let first = E164::dialled(dialled).and_then(|number| view.number(number));

@@ -195,9 +195,16 @@ impl View {
     }
 
     /// The names of the pools that a leg needs besides the [`Self::pool`] of its accounts. `originator` is the account
-    /// that has placed or transferred the call to `dialled`.
+    /// that has placed or transferred the call to `dialled`, and `decided` are its
+    /// [`ExternalCallHints::destinations`](crate::ExternalCallHints::destinations).
     #[must_use]
-    pub fn list_leg_pools(&self, attempt: &Attempt, originator: Option<&Name>, dialled: &str) -> Vec<Name> {
+    pub fn list_leg_pools(
+        &self,
+        attempt: &Attempt,
+        originator: Option<&Name>,
+        dialled: &str,
+        decided: &[schema::Destination],
+    ) -> Vec<Name> {
         let mut names = Vec::new();
         if self.pools.of_legs.is_empty() {
             return names;
@@ -208,7 +215,7 @@ impl View {
             add(PoolKind::Line, &user.name);
         }
         if target.voicemail().is_none() && target.announcement().is_none() {
-            for did in crate::plan::list_answering_dids(self, dialled, attempt) {
+            for did in crate::plan::list_answering_dids(self, dialled, decided, attempt) {
                 add(PoolKind::Number, &did.to_string());
             }
         }

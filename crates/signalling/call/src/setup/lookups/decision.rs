@@ -6,9 +6,9 @@ use crate::core::CommonState;
 use crate::core::caller::Caller;
 use crate::decision::{self, UndecidedCall};
 use crate::note::TraceNote;
-use crate::record::{AcceptedDecision, Findings};
+use crate::record::Findings;
 use lookup::{Answer, Failure, Outcome, Request};
-use schema::{Destination, E164, LookupFallback};
+use schema::{E164, LookupFallback};
 
 fn describe_call<'a>(env: &'a NodeContextWithTime<'_>, caller: &'a Caller, called: E164) -> UndecidedCall<'a> {
     UndecidedCall {
@@ -86,9 +86,4 @@ pub(super) fn conclude(
     };
     record(caller, failure.name(), &format!("failed, {failure}"));
     if row.on_failure == LookupFallback::Reject { Err(LOOKUP_FAILED) } else { Ok(()) }
-}
-
-/// The trunks that a decision has chosen, if `number` is the one that it sends the call to.
-pub(super) fn trunks_for(accepted: &AcceptedDecision, number: E164) -> &[String] {
-    if decision::parse_destinations(accepted) == [Destination::Number(number)] { &accepted.trunks } else { &[] }
 }

@@ -1,18 +1,16 @@
-//! Plans the destinations that a lookup has decided, as forwardings of the dialled number.
+//! Plans the destinations that a lookup has decided, in place of those of the dialled number.
 
 use super::{DidForwardingContext, Planner};
 use crate::plan::{Refusal, gate};
-use schema::{E164, Number, Trunk};
+use schema::{E164, Number};
 use std::sync::Arc;
 
 impl<'a> Planner<'a> {
     /// Routes an outbound call to another number, which is screened and priced as if the caller had dialled it.
     pub(super) fn dial_decided_number(&mut self, number: E164) -> Result<(), Refusal> {
         self.hints.destinations = &[];
-        let origin = self.query.origin;
         let text: Arc<str> = schema::phone::normalised(number).to_string().into();
-        let deck = origin.trunk().and_then(Trunk::sell_deck).cloned();
-        self.request(origin.account().cloned().unwrap_or_default(), text.clone(), deck);
+        self.requests[0].number = text.clone();
         self.dial(&text)
     }
 
