@@ -3,6 +3,8 @@
 
 use crate::carrier::{self, section};
 use crate::receiver::Receiver;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 use tests::cluster::{ALPHA, CARRIER_PORT, Member};
@@ -21,17 +23,36 @@ const MAX_BYTES_READ: f64 = 3_000.0;
 
 /// Totals of all nodes since they started.
 struct Usage {
+    threads: f64,
     bytes_between_nodes: f64,
     bytes_read: f64,
 }
 
 impl Usage {
-    fn of(cluster: &Cluster<'_>) -> Self {
+    fn of(lab: &Lab, cluster: &Cluster<'_>) -> Self {
         Self {
+            threads: cluster.members().iter().map(|member| threads_started(lab, member)).sum(),
             bytes_between_nodes: cluster.members().iter().map(bytes_exchanged_with).sum(),
             bytes_read: cluster.members().iter().map(bytes_read).sum(),
         }
     }
+}
+
+/// Writes a script that runs the executable with its new threads traced. Attached to a running process, strace would
+/// stop it at every system call, and overload the node.
+fn write_traced_executable(lab: &Lab) -> PathBuf {
+    let options = "-D -f --seccomp-bpf --successful-only -e trace=clone,clone3 -e signal=none";
+    let (trace, executable) = (lab.path("trace"), node::executable());
+    let script =
+        format!("#!/bin/sh\nexec strace {options} -o '{}'.$$ '{}' \"$@\"\n", trace.display(), executable.display());
+    let path = lab.write("traced", &script);
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("it is ours");
+    path
+}
+
+fn threads_started(lab: &Lab, member: &Member) -> f64 {
+    let trace = std::fs::read_to_string(lab.path(&format!("trace.{}", member.process_id()))).expect("it is traced");
+    trace.matches("CLONE_THREAD").count() as f64
 }
 
 /// The sum of the numbers that follow `label`.
@@ -61,6 +82,10 @@ fn production_call_starts_no_thread_and_stays_within_its_bytes() {
     receiver.discard();
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     cluster.members().iter().for_each(|member| member.configure(&section(&receiver.config())));
+    let traced = write_traced_executable(&lab);
+    for name in ["fra-1", "lon-1", "ams-1"] {
+        cluster.install(name, Some(&traced));
+    }
     cluster.serve();
     let (url, secret) = (receiver.config().url, receiver.config().secret.expect("it signs"));
     let webhook = format!("[[webhook]]\nname = 'crm'\nurl = '{url}'\nsecret = '{secret}'\nevents = ['call.ended']\n");
@@ -77,17 +102,11 @@ fn production_call_starts_no_thread_and_stays_within_its_bytes() {
     // The first calls open stores and connections.
     place_calls(2);
 
-    let mut strace = Command::new("strace");
-    strace
-        .args(["-f", "--successful-only", "-e", "trace=clone,clone3", "-e", "signal=none", "-o"])
-        .arg(lab.path("trace"));
-    strace.args(cluster.members().iter().map(|member| format!("--attach={}", member.process_id())));
-    let strace = Process::start(&mut strace, lab.dir(), "strace");
-    wait_until("strace is attached", WAIT_TIMEOUT, || strace.output().matches("threads").count() >= 3);
-    let (before, began) = (Usage::of(&cluster), std::time::Instant::now());
+    let (before, began) = (Usage::of(&lab, &cluster), std::time::Instant::now());
+    assert!(before.threads > 0.0, "strace has not seen the threads that every node starts");
     place_calls(SECONDS);
-    let (after, seconds) = (Usage::of(&cluster), began.elapsed().as_secs_f64());
-    let threads = std::fs::read_to_string(lab.path("trace")).expect("written").matches("CLONE_THREAD").count() as f64;
+    let (after, seconds) = (Usage::of(&lab, &cluster), began.elapsed().as_secs_f64());
+    let threads = after.threads - before.threads;
 
     let calls = f64::from(CPS * SECONDS);
     let between_nodes = (after.bytes_between_nodes - before.bytes_between_nodes) / calls;
