@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tests::process::{Process, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, SECOND_GATEWAY, Tables};
-use tests::{Agent, Lab, Node};
+use tests::{Agent, Lab, Node, Page};
 
 use super::WAIT_TIMEOUT;
 
@@ -34,19 +34,23 @@ fn example_service_checks_the_signature_and_routes_by_a_header() {
     let _service = Process::start(&mut command, lab.dir(), "service");
     wait_until("the service listens", WAIT_TIMEOUT, || TcpStream::connect(address).is_ok());
 
-    let lookup =
-        format!("url = 'http://{}:8090/'\nprovides = 'decision'\nheaders = ['X-Team']\ntimeout_ms = 5000", address.0);
+    let page = Page::read("routing/decisions.md");
+    let signed = page.listings("toml")[0]
+        .replace("127.0.0.1", &address.0.to_string())
+        .replace("timeout_ms = 500", "timeout_ms = 5000");
+    let unsigned = signed.replace("\"rules\"", "\"a-unsigned\"").replace("secret = ", "# ");
     let tables = Tables::default()
         .account("acme", "retail")
-        .ingress("pbx", lab.host(CALLER), "")
+        .ingress("acme-pbx", lab.host(CALLER), "")
         .egress("alpha", lab.host(GATEWAY), "udp")
         .egress("beta", lab.host(SECOND_GATEWAY), "udp")
         .with("[[plan]]\nname = 'retail'\nroute = [{ prefix = '', trunks = 'alpha' }, { prefix = '1303', trunks = 'beta' }]")
-        .with(&format!("[[lookup]]\nname = 'a-unsigned'\n{lookup}"))
-        .with(&format!("[[lookup]]\nname = 'rules'\nsecret = '{SECRET}'\n{lookup}"));
+        .with(&unsigned)
+        .with(&signed);
     let node = Node::start(&lab, &tables);
 
-    let (_, shown) = node.cli(&["route", "pbx", "+12025550122", "--header", "X-Team: sales"]);
+    assert!(page.listings("sh")[0].contains("tandem route acme-pbx +12025550122 --header 'X-Team: sales'"));
+    let (_, shown) = node.cli(&["route", "acme-pbx", "+12025550122", "--header", "X-Team: sales"]);
     for line in [
         "lookup a-unsigned: failed, the server responded with 401",
         "lookup rules: it decides: to number:+13035550100, removes X-Team",

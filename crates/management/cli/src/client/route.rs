@@ -58,7 +58,10 @@ pub(crate) fn run(client: &Client, arguments: &RouteArguments) -> anyhow::Result
         path.push_str(&format!("&at={}", escape(at)));
     }
     if arguments.invite {
-        path.push_str(&format!("&invite=true&headers={}", escape(&arguments.header.join("\n"))));
+        path.push_str("&invite=true");
+    }
+    if !arguments.header.is_empty() {
+        path.push_str(&format!("&headers={}", escape(&arguments.header.join("\n"))));
     }
     if let Some(file) = &arguments.sdp {
         let sdp = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
