@@ -1,10 +1,11 @@
 //! The bounded queue in front of each stream. Overflow is dropped and counted, so senders never block.
 
+use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 /// The capacity of a queue.
 #[derive(Clone, Copy, Debug)]
@@ -103,15 +104,35 @@ impl<T> tokio_stream::Stream for StreamQueueReceiver<T> {
     }
 }
 
-/// The server's response stream.
+/// The server's response stream. It ends with the task that reads the requests, even if others still hold a sender.
+/// Otherwise the client would keep sending requests that nothing reads.
 #[derive(Debug)]
-pub(crate) struct ResponseStream<T>(pub(crate) StreamQueueReceiver<T>);
+pub(crate) struct ResponseStream<T> {
+    replies: StreamQueueReceiver<T>,
+    /// `None` once the task has ended.
+    reader: Option<oneshot::Receiver<Infallible>>,
+}
+
+/// Held by the task that reads a stream's requests.
+pub(crate) type RequestReaderGuard = oneshot::Sender<Infallible>;
+
+impl<T> ResponseStream<T> {
+    pub(crate) fn new(replies: StreamQueueReceiver<T>) -> (Self, RequestReaderGuard) {
+        let (guard, reader) = oneshot::channel();
+        (Self { replies, reader: Some(reader) }, guard)
+    }
+}
 
 impl<T> tokio_stream::Stream for ResponseStream<T> {
     type Item = Result<T, tonic::Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll(cx).map(|next| next.map(Ok))
+        if self.reader.as_mut().is_some_and(|reader| Pin::new(reader).poll(cx).is_ready()) {
+            self.reader = None;
+            // What is queued is still sent.
+            self.replies.from.close();
+        }
+        self.replies.poll(cx).map(|next| next.map(Ok))
     }
 }
 
@@ -120,6 +141,18 @@ mod tests {
     use super::*;
 
     const SMALL_LIMIT: QueueLimit = QueueLimit { messages: 2, bytes: 10, name: "test" };
+
+    #[tokio::test]
+    async fn response_stream_ends_with_its_reader_although_a_sender_remains() {
+        use tokio_stream::StreamExt as _;
+        let (replies, outgoing) = queue(SMALL_LIMIT);
+        let (mut stream, reader) = ResponseStream::new(outgoing);
+        assert_eq!(replies.push(1, 0), Ok(()));
+        drop(reader);
+        assert_eq!(stream.next().await.and_then(Result::ok), Some(1));
+        assert_eq!(replies.push(2, 0), Err(EnqueueError::Closed));
+        assert!(stream.next().await.is_none());
+    }
 
     #[tokio::test]
     async fn queue_limits_messages_and_bytes_and_frees_capacity_when_read() {

@@ -12,7 +12,9 @@ use crate::proto::{
     ControlReply, ControlRequest, Heartbeat, HelloReply, HelloRequest, Identity, JoinReply, JoinRequest, ParcelReply,
     ParcelRequest, RaftReply, RaftRequest, control_reply, control_request, parcel_reply, parcel_request,
 };
-use crate::queue::{self, CONTROL_QUEUE_LIMIT, MESSAGE_QUEUE_LIMIT, ResponseStream, StreamQueueSender};
+use crate::queue::{
+    self, CONTROL_QUEUE_LIMIT, MESSAGE_QUEUE_LIMIT, RequestReaderGuard, ResponseStream, StreamQueueSender,
+};
 use crate::{ReplySender, forward, joins};
 use raft_store::RpcKind;
 use std::sync::Arc;
@@ -95,8 +97,10 @@ impl Mesh for PeerGrpcService {
         let (replies, outgoing) = queue::queue(CONTROL_QUEUE_LIMIT);
         let opening = control_reply::Frame::Opening(self.0.connections.identity());
         let _fits = replies.push(ControlReply { frame: Some(opening) }, 0);
-        supervise::spawn(until_replaced(incarnation, replaced, control(Arc::clone(&self.0), from, stream, replies)));
-        Ok(Response::new(ResponseStream(outgoing)))
+        let (responses, reader) = ResponseStream::new(outgoing);
+        let serve = control(Arc::clone(&self.0), from, stream, replies);
+        supervise::spawn(until_replaced(incarnation, replaced, reader, serve));
+        Ok(Response::new(responses))
     }
 
     async fn parcels(
@@ -115,12 +119,10 @@ impl Mesh for PeerGrpcService {
         let (replies, outgoing) = queue::queue(MESSAGE_QUEUE_LIMIT);
         let opening = parcel_reply::Frame::Opening(self.0.connections.identity());
         let _fits = replies.push(ParcelReply { frame: Some(opening) }, 0);
-        self.0.calls_runtime().spawn(until_replaced(
-            incarnation,
-            replaced,
-            serve_messages(Arc::clone(&self.0), from, stream, replies),
-        ));
-        Ok(Response::new(ResponseStream(outgoing)))
+        let (responses, reader) = ResponseStream::new(outgoing);
+        let serve = serve_messages(Arc::clone(&self.0), from, stream, replies);
+        self.0.calls_runtime().spawn(until_replaced(incarnation, replaced, reader, serve));
+        Ok(Response::new(responses))
     }
 }
 
@@ -176,6 +178,7 @@ async fn first<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
 async fn until_replaced(
     mut incarnation: watch::Receiver<LocalIdentity>,
     replaced: oneshot::Receiver<()>,
+    _reader: RequestReaderGuard,
     serve: impl Future<Output = Result<(), Status>>,
 ) {
     tokio::select! {

@@ -151,6 +151,10 @@ impl ParcelCarrier {
             }
             let ended = explain(read_messages(&stream, replies).await);
             self.session.set_parcel_stream(None);
+            // An older node ends only this stream when it rejoins, although it no longer reads the control stream.
+            if self.traffic != TrafficClass::Calls {
+                return ended;
+            }
             // The link's backoff paces a node that keeps closing the stream.
             if began.elapsed() < LINK_OPEN_TIMEOUT {
                 return ended;
