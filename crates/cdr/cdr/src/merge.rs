@@ -95,10 +95,9 @@ pub fn merge(
 ) -> Option<Cdr> {
     let shares = |row: &Cdr, column| row.get(column) == observed.get(column);
     let has_dialog = !observed.get(Column::EgressCallId).is_empty();
-    // Masking removes the SIP Call-IDs.
-    let is_masked_leg = |row: &Cdr| {
-        row.get(Column::EgressCallId).is_empty() && shares(row, Column::Started) && shares(row, Column::EgressTrunk)
-    };
+    // Masking removes both SIP Call-IDs. A row that lacks only the egress one is of an attempt that was never sent.
+    let is_masked = |row: &Cdr| row.get(Column::IngressCallId).is_empty() && row.get(Column::EgressCallId).is_empty();
+    let is_masked_leg = |row: &Cdr| is_masked(row) && shares(row, Column::Started) && shares(row, Column::EgressTrunk);
     let of_leg = || known.iter().filter(|row| shares(row, Column::EgressCallId) || is_masked_leg(row));
     if observed.is_correction() {
         let is_new = !of_leg().any(|row| shares(row, Column::Corrects) && duration_ms(row) == duration_ms(observed));

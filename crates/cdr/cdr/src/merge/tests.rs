@@ -110,6 +110,15 @@ fn a_crashed_nodes_part_ends_where_the_next_part_begins() {
 }
 
 #[test]
+fn leg_is_added_to_a_call_that_was_rejected_after_its_takeover() {
+    let of_call = [(Column::IngressCallId, "call"), (Column::EgressTrunk, "carrier"), (Column::Answered, "")];
+    let dialled = seen(0, "process_died").with(&of_call);
+    let rejected = seen(0, "no channel").with(&of_call).with(&[(Column::EgressCallId, "")]);
+    let rows = merged(&[&rejected, &dialled]);
+    assert_eq!(Vec::from_iter(rows.iter().map(|row| row.get(Column::EgressCallId))), ["", "leg"]);
+}
+
+#[test]
 fn a_masked_row_is_recognised() {
     assert_eq!(merge(&[seen(10, "bye").masked()], &seen(10, "bye"), CallOwnership::InDoubt, |_| None), None);
 }
