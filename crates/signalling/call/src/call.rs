@@ -569,6 +569,13 @@ impl Call {
         matches!(self.state, State::Clearing(_) | State::Over)
     }
 
+    /// Whether [`Self::poll_effect`] has yet to return a CDR row that the call has already built.
+    #[must_use]
+    pub fn has_unwritten_rows(&self) -> bool {
+        let is_queued = self.core.out.iter().any(|effect| matches!(effect, Effect::Record(_)));
+        is_queued || matches!(&self.state, State::Clearing(clearing) if clearing.has_final_row())
+    }
+
     /// Whether call setup is over, because the call was answered or has failed. All decisions that depend on the
     /// configuration tables have then been made.
     #[must_use]

@@ -243,6 +243,17 @@ impl CallSlot {
         matches!(self.stage(), CallStage::Ended | CallStage::Lingering)
     }
 
+    /// Whether the call may still write a CDR row. The rows of an ended call can wait for the lease. Waits for the end
+    /// of the call's turn.
+    pub(crate) fn may_write_rows(&self) -> bool {
+        if self.stage() != CallStage::Ended {
+            return !self.has_ended();
+        }
+        let turn = self.turn();
+        let is_row_stashed = matches!(turn.memory.stash.as_deref(), Some(Effect::Record(_)));
+        is_row_stashed || turn.call.as_deref().is_some_and(Call::has_unwritten_rows)
+    }
+
     /// Locks the call to process one input (a turn). The caller must not hold a lock or be in any call's turn.
     pub(crate) fn turn(&self) -> MutexGuard<'_, CallTurnState> {
         self.turn.lock()

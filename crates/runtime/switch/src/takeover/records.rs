@@ -40,7 +40,7 @@ impl Takeover {
     /// Whether this node has the call or its checkpoint, so that its rows may still change.
     pub(crate) fn has_call(&self, call: CallId) -> bool {
         let is_running =
-            |entry: CallDirectoryEntry| entry.slot().ownership() != State::Left && !entry.slot().has_ended();
+            |entry: CallDirectoryEntry| entry.slot().ownership() != State::Left && entry.slot().may_write_rows();
         self.may_have(call) || self.calls.find(call).is_some_and(is_running)
     }
 }

@@ -246,6 +246,11 @@ impl ClearingState {
         self.row.as_ref().map(|(_, parties)| &**parties)
     }
 
+    /// Whether the final CDR row still waits for the media statistics.
+    pub(crate) const fn has_final_row(&self) -> bool {
+        self.row.is_some()
+    }
+
     fn write_row(&mut self, core: &mut CommonState) {
         if let Some((row, _)) = self.row.take() {
             write_final(core, row);
