@@ -38,10 +38,6 @@ impl Clock {
         Self { ahead_ms, ..self }
     }
 
-    pub(crate) const fn ahead_ms(self) -> i64 {
-        self.ahead_ms
-    }
-
     fn view(self, now: Now) -> Now {
         let origin = MONOTONIC_ORIGIN.get().copied().unwrap_or_default();
         let counted = now.mono.since(origin);

@@ -226,10 +226,6 @@ impl NodeSlot {
         }
     }
 
-    pub(crate) fn clock_ahead_ms(&self) -> i64 {
-        self.clock.get().ahead_ms()
-    }
-
     /// The node is no more.
     pub(crate) fn clear(&self) {
         self.running.replace(None);

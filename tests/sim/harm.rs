@@ -47,7 +47,6 @@ pub(crate) enum Excuse {
     SentToFailedNode,
     RefusedWithoutQuorum,
     RefusedWithStalledDisk,
-    WrongClocks,
     Overbooked,
     Operator,
 }
@@ -62,7 +61,6 @@ impl Excuse {
             Self::SentToFailedNode => "new call: its node failed before it rang",
             Self::RefusedWithoutQuorum => "new call: its node had no quorum, and so no credit",
             Self::RefusedWithStalledDisk => "new call: its node's disk stalled",
-            Self::WrongClocks => "new call: challenged again and again by nodes whose clocks are minutes apart",
             Self::Overbooked => "new call: refused by the trunk that is overbooked on purpose",
             Self::Operator => "an operator ended it",
         }
@@ -182,7 +180,7 @@ impl Case<'_> {
             (None, Some(FinalResponse { status, at })) => Some(Harm {
                 kind: "was refused",
                 detail: format!("with {status} at {at:?}"),
-                excuse: self.excuse_refusal(status, at),
+                excuse: self.excuse_refusal(at),
             }),
             (Some(_), Some(FinalResponse { status, at })) => Some(Harm {
                 kind: "rang and failed",
@@ -257,16 +255,11 @@ impl Case<'_> {
         None
     }
 
-    fn excuse_refusal(&self, status: u16, at: Duration) -> Option<Excuse> {
+    fn excuse_refusal(&self, at: Duration) -> Option<Excuse> {
         if self.call.plan.trunk == EgressTrunk::Overbooked {
             return Some(Excuse::Overbooked);
         }
         let node = self.timeline.place(self.call.node);
-        // A draining node forwards each attempt anew, and such nodes reject each other's nonces.
-        let world = self.timeline.before(at);
-        if status == 401 && world.nodes[node].is_draining && world.are_clocks_apart {
-            return Some(Excuse::WrongClocks);
-        }
         let recently = self.call.invited.saturating_sub(RECOVERY_TIME)..at;
         if self.timeline.ever(recently, |world| world.nodes[node].is_disk_stalled) {
             return Some(Excuse::RefusedWithStalledDisk);

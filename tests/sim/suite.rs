@@ -23,8 +23,9 @@ const REVERT_SEEDS: [u64; 4] = [1, 2, 3, 4];
 /// The seed of each scenario in the suite.
 const SCENARIO_SEED: u64 = 3;
 /// Seeds that have found faults: double charges, wrong billed durations, a lost CDR, doubled calls, a callee without
-/// a BYE, and heartbeats that a rejoined node no longer read.
-const REGRESSION_SEEDS: [u64; 16] = [58, 126, 131, 137, 175, 261, 279, 338, 342, 378, 384, 456, 538, 765, 976, 1575];
+/// a BYE, heartbeats that a rejoined node no longer read, and calls that a fenced or draining node refused.
+const REGRESSION_SEEDS: [u64; 21] =
+    [58, 99, 126, 130, 131, 137, 175, 202, 261, 279, 338, 342, 378, 384, 391, 443, 456, 538, 765, 976, 1575];
 /// The malloc settings for a run: its one busy thread uses the main arena with huge pages, and never returns memory.
 /// That affects a third of its time.
 const MALLOC_TUNABLES: &str = "glibc.malloc.arena_max=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824:\

@@ -37,8 +37,6 @@ pub(crate) struct WorldState {
     pub(crate) nodes: Vec<NodeState>,
     /// The node that led the tables last.
     pub(crate) leader: Option<usize>,
-    /// Two nodes' clocks differ by minutes.
-    pub(crate) are_clocks_apart: bool,
     /// For each desk phone, the node that it is registered at, unless its router has dropped that flow in a fault.
     pub(crate) desks: Vec<Option<usize>>,
     /// For each shard, its owner and its standby. They get the checkpoints of its calls.

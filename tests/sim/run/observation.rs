@@ -39,13 +39,9 @@ impl Run<'_> {
             let has_flow = |node: &usize| desk.nat.borrow().has_had_flow(self.fleet.seats[*node].node.ip());
             desks.push(desk.registered_at.get().filter(has_flow));
         }
-        let minutes_ahead: BTreeSet<i64> = self.fleet.seats.iter().map(|seat| seat.clock_ahead_ms() / 60_000).collect();
-        let are_clocks_apart = minutes_ahead.len() > 1;
         let shard_holders = Rc::clone(&self.membership.shard_holders);
-        self.timeline.record(
-            self.sim.elapsed(),
-            WorldState { nodes, leader: self.membership.leader, are_clocks_apart, desks, shard_holders },
-        );
+        self.timeline
+            .record(self.sim.elapsed(), WorldState { nodes, leader: self.membership.leader, desks, shard_holders });
     }
 
     fn update_membership(&mut self) {

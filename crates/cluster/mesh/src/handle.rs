@@ -159,6 +159,12 @@ impl Handle {
         link.cast(envelope, message.kind.code(), message.body)
     }
 
+    /// Whether [`Handle::cast`] has an open stream to another node. A linked peer has none while that stream reconnects.
+    #[must_use]
+    pub fn can_cast(&self, to: NodeId) -> bool {
+        self.route(to, Duration::ZERO).is_ok_and(|(link, _)| link.has_parcel_stream())
+    }
+
     /// Sends a request at most once and waits for the response. The target may be this node.
     ///
     /// # Errors

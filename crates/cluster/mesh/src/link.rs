@@ -138,6 +138,11 @@ impl PeerLink {
         Ok(question)
     }
 
+    /// Whether the stream for one-way messages and requests is open.
+    pub(crate) fn has_parcel_stream(&self) -> bool {
+        self.parcel_stream().is_ok()
+    }
+
     fn parcel_stream(&self) -> Result<Arc<ParcelStream>, Error> {
         let session = self.session.load();
         session.as_ref().and_then(|session| session.parcels.load_full()).ok_or(Error::Unreachable(self.node))

@@ -155,11 +155,18 @@ impl Cluster {
         Some(CallId { shard, epoch, call: random.random() })
     }
 
-    /// Whether this node may generate IDs for new calls. It may if it owns shards, or if it used to own some and no
-    /// other node that could take the calls is reachable.
+    /// Whether this node may generate IDs for new calls. It may if it owns shards, or if it used to own some and
+    /// cannot forward the calls. A fenced node hears the others before it has links to them.
     #[must_use]
     pub fn names_calls(&self) -> bool {
-        !self.minting.load().shards().is_empty() || (!self.minted.load().shards().is_empty() && !self.has_others())
+        if !self.minting.load().shards().is_empty() {
+            return true;
+        }
+        if self.minted.load().shards().is_empty() {
+            return false;
+        }
+        let expects_links = self.has_just_joined() && self.has_others();
+        !expects_links && !self.reaches_others()
     }
 
     /// Recomputes the shards in which this node generates call IDs. An isolated node continues with the shards that it
@@ -224,8 +231,12 @@ impl Cluster {
 
     /// Whether this node has just rejoined after a fence, and has neither shards nor links for forwarding calls yet.
     pub(crate) fn is_rejoining(&self) -> bool {
+        !self.names_calls() && self.has_just_joined()
+    }
+
+    fn has_just_joined(&self) -> bool {
         let (_, since) = *self.joined.lock();
-        !self.names_calls() && supervise::now().mono.since(since) < REJOIN_TIME
+        supervise::now().mono.since(since) < REJOIN_TIME
     }
 
     /// Whether this node is drained and its startup period is over. It then counts as started although it has no
@@ -380,9 +391,17 @@ impl Cluster {
 
     /// Whether a call can be forwarded to another node that carries calls.
     fn reaches_others(&self) -> bool {
-        let (replicated, peers) = (self.replicated(), self.mesh.as_ref().map(mesh::Handle::peers).unwrap_or_default());
-        let carries = |node: NodeId| replicated.member(node).is_some_and(Member::carries);
-        peers.iter().any(|peer| peer.is_up() && peer.linked && carries(peer.id))
+        !self.list_forwarding_peers().is_empty()
+    }
+
+    /// The other nodes that carry calls, and to which a call can be forwarded now.
+    pub(crate) fn list_forwarding_peers(&self) -> Vec<mesh::Peer> {
+        let Some(mesh) = &self.mesh else { return Vec::new() };
+        let replicated = self.replicated();
+        let mut peers = mesh.peers();
+        peers.retain(|peer| replicated.member(peer.id).is_some_and(Member::carries));
+        peers.retain(|peer| peer.is_up() && peer.linked && mesh.can_cast(peer.id));
+        peers
     }
 
     /// Whether a node is considered dead. A node that has not been reached yet, or is only briefly silent, is not.

@@ -18,6 +18,8 @@ use primitives::clock::Instant;
 use rustc_hash::{FxHashMap, FxHashSet};
 use sip::peek::UnparsedMessagePeek;
 use sip::{Flow, Message, MessageBuilder, Name};
+use siphasher::sip::SipHasher13;
+use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -46,7 +48,6 @@ pub(crate) struct InviteForwarder {
     ways: Mutex<ForwardedInvites>,
     /// The number of forwarded calls remembered, so that lookups can skip the lock when there are none.
     len: AtomicUsize,
-    next: AtomicUsize,
     /// Handles a held retransmission as if it had just arrived.
     dispatch: OnceLock<Box<dyn Fn(ForwardedSipMessage) + Send + Sync>>,
 }
@@ -95,9 +96,7 @@ impl InviteForwarder {
 
     /// Forwards a new call to a node that is not listed in `tried`; `false` if no node can take it.
     pub(crate) fn pass(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
-        let takers = takers(cluster, tried);
-        let turn = self.next.fetch_add(1, Ordering::Relaxed);
-        let Some(node) = takers.get(turn % takers.len().max(1)).copied() else { return false };
+        let Some(node) = choose_taker(&takers(cluster, tried), bytes) else { return false };
         self.pass_to(cluster, node, key, bytes, flow, tried)
     }
 
@@ -251,22 +250,54 @@ async fn recall(here: Arc<Calls>, failed: NodeIncarnation) {
     recent.for_each(|(_, held)| dispatch(held.message));
 }
 
+/// Chooses by the Call-ID, so that the answer to a digest challenge reaches the node that issued it. Another node would
+/// reject the nonce if their clocks differ, and challenge again.
+fn choose_taker(takers: &[NodeId], invite: &[u8]) -> Option<NodeId> {
+    let call_id = UnparsedMessagePeek::of(invite)?.call_id();
+    takers.iter().copied().max_by_key(|node| {
+        let mut hasher = SipHasher13::new();
+        call_id.hash(&mut hasher);
+        node.hash(&mut hasher);
+        hasher.finish()
+    })
+}
+
 /// The nodes that can take a call, preferring this site. The call's trunks are not known yet, so a node comes last if
 /// it has no ports, or cannot reach a trunk that another one can.
 fn takers(cluster: &Cluster, tried: &[NodeId]) -> Vec<NodeId> {
     let replicated = cluster.replicated();
     let site = replicated.member(cluster.me()).map(|member| &*member.site);
-    let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
-    let carries = |node: NodeId| replicated.member(node).is_some_and(placement::Member::carries);
-    let mut takers: Vec<_> = peers
-        .iter()
-        .filter(|peer| peer.is_up() && peer.linked && peer.protocol >= INVITE_FORWARDING_PROTOCOL && carries(peer.id))
-        .filter(|peer| !tried.contains(&peer.id))
-        .collect();
+    let mut takers = cluster.list_forwarding_peers();
+    takers.retain(|peer| peer.protocol >= INVITE_FORWARDING_PROTOCOL && !tried.contains(&peer.id));
     let (reports, all): (_, Vec<NodeId>) = (cluster.reach.reports(), takers.iter().map(|peer| peer.id).collect());
     let is_full = |node| cluster.reach.report_matches(node, |report| report.is_full);
     let rank = |peer: &mesh::Peer| (is_full(peer.id), reports.is_shut_out(peer.id, &all), site != Some(&*peer.site));
-    let best = takers.iter().map(|peer| rank(peer)).min();
+    let best = takers.iter().map(&rank).min();
     takers.retain(|peer| Some(rank(peer)) == best);
     takers.into_iter().map(|peer| peer.id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    fn invite(call: u32, cseq: u32) -> Vec<u8> {
+        format!(
+            "INVITE sip:b@192.0.2.2 SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.1;branch=z9hG4bK{call}-{cseq}\r\n\
+             From: <sip:a@h>;tag=1\r\nTo: <sip:b@h>\r\nCall-ID: call-{call}\r\nCSeq: {cseq} INVITE\r\n\r\n"
+        )
+        .into_bytes()
+    }
+
+    #[test]
+    fn invites_of_one_call_go_to_one_node_and_calls_to_all() {
+        let mut chosen = BTreeSet::new();
+        for call in 0..40 {
+            let first = choose_taker(&[2, 3, 4], &invite(call, 1));
+            assert_eq!(choose_taker(&[4, 2, 3], &invite(call, 2)), first);
+            chosen.extend(first);
+        }
+        assert_eq!(chosen, BTreeSet::from([2, 3, 4]));
+    }
 }
