@@ -62,7 +62,7 @@ const CALLS: [(usize, &str); 11] = [
 
 /// The columns that ask something new of a peer, which these agents do not follow: another address, password,
 /// certificate, prefix or caller ID, encryption, or a signature.
-const PEER_DEPENDENT_COLUMNS: [&str; 12] = [
+const PEER_DEPENDENT_COLUMNS: [&str; 13] = [
     "trunk.ingress.from",
     "trunk.ingress.password",
     "trunk.ingress.username",
@@ -74,6 +74,7 @@ const PEER_DEPENDENT_COLUMNS: [&str; 12] = [
     "user.password",
     "user.digest",
     "screen.block_caller",
+    "account.blocked_callers",
     "account.domain",
 ];
 
