@@ -55,7 +55,10 @@ impl Call {
             if quiet.iter().all(|quiet| quiet.is_some_and(|quiet| quiet < MAX_LIVE_AUDIO_PACKET_AGE)) {
                 moving.note_audio(now);
             }
-            return;
+            // The billed time may have stopped before a restart of the media, and must run again with the audio.
+            if !moving.is_restart_without_pause() {
+                return;
+            }
         }
         let (core, env) = (&mut self.core, &NodeContextWithTime::new(cx, now));
         if core.end.has_run_dry {

@@ -202,6 +202,11 @@ impl TakeoverProgress {
         (!self.is_restart).then_some(self.heard.mono)
     }
 
+    /// Whether only the media is being restarted, and no party has accepted a pause.
+    pub(crate) fn is_restart_without_pause(&self) -> bool {
+        self.is_restart && !self.legs.iter().any(TakeoverReinvite::is_paused)
+    }
+
     /// Notes that both parties send audio to this node. They have moved, even if a response has been lost.
     pub(crate) fn note_audio(&mut self, now: Now) {
         self.heard = now;
@@ -244,7 +249,7 @@ impl TakeoverProgress {
         call: Box<ConnectedCall>,
         event: StateMachineEvent,
     ) -> State {
-        if self.is_restart && !self.legs.iter().any(TakeoverReinvite::is_paused) {
+        if self.is_restart_without_pause() {
             self.heard = env.now;
         }
         self.note_company(core, env);

@@ -106,6 +106,23 @@ fn a_cut_off_node_bills_a_silent_party_only_if_it_responds() {
 }
 
 #[test]
+fn billed_time_runs_again_when_audio_returns_during_an_unanswered_media_restart() {
+    let mut world = talking();
+    world.agents[0].script.unresponsive = true;
+    world.agents[CALLEE].script.unresponsive = true;
+    let node = &mut world.node;
+    let cx = NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
+    node.calls[0].watch_audio(&cx, world.now, [Some(SECOND * 2); 2], call::NodeConnectivity::CutOff);
+    node.input(world.now, &mut world.net, 0, Input::MediaMissing);
+    world.run_for(SECOND * 10);
+    assert!(!world.node.calls[0].is_quiet(), "the pause is unanswered: {}", world.trace());
+    report_quiet(&mut world, Duration::ZERO);
+    let end = world.now.wall.0;
+    hang_up(&mut world, "operator");
+    assert_ends(world, "operator", end);
+}
+
+#[test]
 fn a_cut_off_node_learns_from_a_party_that_its_call_was_taken_over() {
     let mut world = talking();
     let cut_off = world.node.calls[0].clone();
