@@ -2,6 +2,7 @@
 
 use super::Takeover;
 use super::members::CALLS_PER_TAKEOVER_QUERY;
+use crate::calls::slot::CallStage;
 use crate::counters::check_stored;
 use ::call::record::CdrOperation;
 use ::call::{Call, CallId, Effect};
@@ -132,6 +133,10 @@ impl Takeover {
             for ((id, _), location) in page.iter().zip(self.locate_dropped_calls(page).await) {
                 let transition = location.input().and_then(|input| State::Ceded.next(input, Lease::Held));
                 if transition.is_none_or(|transition| transition.action != Some(Action::SendTeardowns)) {
+                    continue;
+                }
+                // A restarted node may have got the call back, and that copy may be about to send the same BYE.
+                if self.calls.find(*id).is_some_and(|entry| entry.slot().stage() == CallStage::Ended) {
                     continue;
                 }
                 let Some(call) = self.teardowns.ceded.lock().remove(id) else { continue };

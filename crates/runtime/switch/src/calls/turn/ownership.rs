@@ -52,7 +52,9 @@ impl CallTurn<'_> {
         let CallStanding { mut state, lease } = CallStanding::of(self.here, self.slot, now.mono);
         let was_handed_over = state == State::HandedOver;
         let action = state.handle(input, lease);
-        tracing::debug!(call = %self.id, ?input, ?lease, ?state, ?action, "takeover: applied an ownership input");
+        if action.is_some() {
+            tracing::debug!(?input, ?lease, ?state, ?action, "takeover: the call's ownership calls for an action");
+        }
         self.slot.set_ownership(state);
         match action {
             Some(Action::EndCall) => self.input(now, ::call::Input::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE }),
