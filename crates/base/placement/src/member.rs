@@ -20,7 +20,7 @@ pub const MAX_SIP_ADDRESSES: usize = 16;
 /// the columns in `schema::VersionGate`, and splitting of large import chunks. 5: blocked prefixes and destination
 /// names in rate decks, exchange rates, and the other columns marked 5 there. 6: the account ledger, and the columns
 /// marked 6. 7: in-call activity of SIP users. Later versions: see `docs/internals/formats.md`.
-pub const PROTOCOL_VERSION: u32 = 28;
+pub const PROTOCOL_VERSION: u32 = 29;
 
 /// A node's status as agreed by the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]

@@ -13,9 +13,9 @@ use crate::credit::{Calendar, Day, Money, UndueFees};
 use crate::entry::{EntryKind, LedgerEntry, share};
 use primitives::clock::Wall;
 use schema::tables::IndexTerm;
-use schema::{Account, Fee, FeePeriod, FeeUnit, Name, Tables};
+use schema::{Account, Fee, FeePeriod, FeeUnit, Name, Number, NumberStatus, Tables};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The days on which fees are charged that [`Ledger::upcoming_fees`] looks ahead: a year of months, an anniversary and
 /// a few price changes.
@@ -82,6 +82,10 @@ pub struct Subscription {
     /// Since inter-node protocol 26.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due_days: Option<u32>,
+    /// The account's reseller, which is still needed for reports after the account is deleted. Since inter-node protocol
+    /// 29.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reseller: Option<Name>,
 }
 
 impl Subscription {
@@ -92,7 +96,7 @@ impl Subscription {
         lines.retain(|line| line.quantity > 0);
         lines.sort_by(|a, b| a.name.cmp(&b.name));
         let due_days = account.defers_fees().then(|| account.due_days());
-        Self { timezone: account.timezone.clone(), lines, due_days }
+        Self { timezone: account.timezone.clone(), lines, due_days, reseller: account.parent.clone() }
     }
 
     /// What the fees of one kind cost for a whole period, at the prices of `day`.
@@ -125,20 +129,34 @@ impl Subscription {
     }
 }
 
-/// The number of units that an account pays a fee for.
+/// The number of units that an account pays a fee for. A reseller also pays for those of its customers.
 #[must_use]
 pub fn fee_units(tables: &Tables, account: &Account, fee: &Fee) -> u32 {
-    let owned = IndexTerm::Account(&account.name);
-    match fee.per {
-        FeeUnit::Account => 1,
-        FeeUnit::Channel if account.channels > 0 => account.channels,
-        FeeUnit::Channel => tables.trunks().find(owned).fold(0, |sum: u32, trunk| sum.saturating_add(trunk.channels)),
-        FeeUnit::Line => u32::try_from(tables.users().find(owned).count()).unwrap_or(u32::MAX),
-        FeeUnit::Number => {
-            let numbers = tables.numbers().find(owned).filter(|row| fee.counts(row));
-            u32::try_from(numbers.count()).unwrap_or(u32::MAX)
+    let is_reseller = account.may_resell() || tables.customers_of(&account.name).next().is_some();
+    let customers = tables.customers_of(&account.name).map(|customer| &**customer);
+    let counted = std::iter::once(account).chain(customers);
+    let count_units = |counted: &Account| {
+        let owned = IndexTerm::Account(&counted.name);
+        match fee.per {
+            FeeUnit::Account => usize::from(counted.name == account.name),
+            FeeUnit::Customer => usize::from(counted.name != account.name),
+            FeeUnit::Channel if counted.channels > 0 => counted.channels as usize,
+            FeeUnit::Channel => tables.trunks().find(owned).map(|trunk| trunk.channels as usize).sum(),
+            FeeUnit::Line => tables.users().find(owned).count(),
+            // A reseller can take a DID out of service itself, so it pays for its stock too.
+            FeeUnit::Number => {
+                let is_in_stock = |row: &Number| {
+                    is_reseller && row.status == NumberStatus::Reserved && fee.numbers.covers(row.number.digits())
+                };
+                tables.numbers().find(owned).filter(|row| fee.counts(row) || is_in_stock(row)).count()
+            }
         }
+    };
+    // A reseller's own limit covers the calls of its customers.
+    if fee.per == FeeUnit::Channel && account.channels > 0 {
+        return account.channels;
     }
+    u32::try_from(counted.map(count_units).sum::<usize>()).unwrap_or(u32::MAX)
 }
 
 /// The subscriptions that one revision of the tables calls for.
@@ -147,15 +165,18 @@ pub struct Subscriptions {
     /// The revision of the tables.
     pub revision: u64,
     accounts: BTreeMap<Name, Subscription>,
+    /// All accounts of that revision.
+    existing: BTreeSet<Name>,
 }
 
 impl Subscriptions {
     /// Counts the units of all fees. This reads every DID of each account with a fee per number.
     #[must_use]
     pub fn of(tables: &Tables, revision: u64) -> Self {
-        let with_fees = tables.accounts().values().filter(|account| !account.fees.is_empty());
+        let with_fees =
+            tables.accounts().values().filter(|account| !account.fees.is_empty() || account.parent.is_some());
         let accounts = with_fees.map(|account| (account.name.clone(), Subscription::of(tables, account))).collect();
-        Self { revision, accounts }
+        Self { revision, accounts, existing: tables.accounts().keys().cloned().collect() }
     }
 }
 
@@ -181,8 +202,9 @@ impl Ledger {
         let mut days = BTreeMap::<Option<Name>, Day>::new();
         let ended = self.plans.iter().filter(move |(account, _)| !wanted.accounts.contains_key(*account));
         let ended = ended.map(|(account, plan)| {
-            let Subscription { timezone, due_days, .. } = &plan.fees.subscription;
-            (account, Subscription { timezone: timezone.clone(), lines: Vec::new(), due_days: *due_days })
+            let Subscription { timezone, due_days, reseller, .. } = &plan.fees.subscription;
+            let reseller = if wanted.existing.contains(account) { None } else { reseller.clone() };
+            (account, Subscription { timezone: timezone.clone(), lines: Vec::new(), due_days: *due_days, reseller })
         });
         let current = wanted.accounts.iter().map(|(account, subscription)| (account, subscription.clone()));
         current.chain(ended).filter_map(move |(account, subscription)| {
@@ -194,7 +216,7 @@ impl Ledger {
                     let has_due_fees = self.books.book(account).is_some_and(|book| book.undue.has_due(day));
                     has_due_fees || plan.fees.needs_renewal(&subscription, day)
                 }
-                None => !subscription.lines.is_empty(),
+                None => !subscription.lines.is_empty() || subscription.reseller.is_some(),
             };
             let (account, revision) = (account.clone(), wanted.revision);
             is_due.then_some(FeeRenewal { account, revision, at: now.0, day, subscription })

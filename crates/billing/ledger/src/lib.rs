@@ -20,6 +20,7 @@ mod fees;
 mod payment;
 mod plan;
 mod recovery;
+mod resellers;
 mod tax_reserve;
 pub mod vendor;
 

@@ -20,11 +20,23 @@ pub enum ChargeRole {
     IngressVendor,
     /// The call is above the party's paid channels, and costs its `burst_price` besides any other charge.
     Burst,
+    /// The party is the reseller of a caller or forwarder, and pays our price for that customer's call.
+    Reseller,
+    /// The party is the reseller of the DID's owner, and pays our price for the inbound minutes.
+    ResellerInbound,
 }
 
 impl ChargeRole {
-    const ALL: [Self; 6] =
-        [Self::Caller, Self::Forwarder, Self::Vendor, Self::Called, Self::IngressVendor, Self::Burst];
+    const ALL: [Self; 8] = [
+        Self::Caller,
+        Self::Forwarder,
+        Self::Vendor,
+        Self::Called,
+        Self::IngressVendor,
+        Self::Burst,
+        Self::Reseller,
+        Self::ResellerInbound,
+    ];
 
     /// The name in CDRs, checkpoints and the API. Released names never change.
     #[must_use]
@@ -36,6 +48,8 @@ impl ChargeRole {
             Self::Called => "called",
             Self::IngressVendor => "ingress_vendor",
             Self::Burst => "burst",
+            Self::Reseller => "reseller",
+            Self::ResellerInbound => "reseller_inbound",
         }
     }
 
@@ -49,21 +63,23 @@ impl ChargeRole {
     #[must_use]
     pub const fn pays(self) -> bool {
         match self {
-            Self::Caller | Self::Forwarder | Self::Called | Self::Burst => true,
+            Self::Caller | Self::Forwarder | Self::Called | Self::Burst | Self::Reseller | Self::ResellerInbound => {
+                true
+            }
             Self::Vendor | Self::IngressVendor => false,
         }
     }
 
-    /// Whether the account pays for a call that it placed or forwarded.
+    /// Whether the account pays for a call that it or its customer placed or forwarded.
     #[must_use]
     pub const fn pays_outbound(self) -> bool {
-        matches!(self, Self::Caller | Self::Forwarder)
+        matches!(self, Self::Caller | Self::Forwarder | Self::Reseller)
     }
 
     /// Whether the charge is for the way from the caller to our DID, and so does not depend on who answers.
     #[must_use]
     pub const fn is_inbound(self) -> bool {
-        matches!(self, Self::Called | Self::IngressVendor)
+        matches!(self, Self::Called | Self::IngressVendor | Self::ResellerInbound)
     }
 }
 
@@ -83,6 +99,13 @@ pub struct Charge {
 }
 
 impl Charge {
+    /// Whether this is a reseller's charge for the call that its customer pays by `tariff`.
+    #[must_use]
+    pub fn is_resale_of(&self, tariff: &Tariff) -> bool {
+        let call_of = |tariff: &Tariff| tariff.basis.map(|basis| (basis.digits, basis.at));
+        self.role == ChargeRole::Reseller && call_of(&self.tariff) == call_of(tariff)
+    }
+
     /// The charge for a call above an account's paid channels, by the second; `None` if that is free.
     #[must_use]
     pub fn of_burst(account: &Account) -> Option<Self> {

@@ -49,7 +49,7 @@ pub struct CdrPrices {
     pub buy_currency: Option<Currency>,
     /// The exchange rate from `buy_currency` to `currency`.
     pub exchange_rate: Option<Decimal>,
-    /// Sell amount minus buy amount, in `currency`.
+    /// Sell amount minus buy amount, in `currency`. A reseller's charge takes the place of its customer's.
     pub profit: Option<Decimal>,
     /// The destination name from the sell deck, or else from the buy deck.
     pub destination: DestinationName,
@@ -94,6 +94,17 @@ impl LegRating {
         if has_other_caller || *self.payer != *ingress_account { ChargeRole::Forwarder } else { ChargeRole::Caller }
     }
 
+    /// The tariff by which we earn from `payer`'s call: that of its reseller, if it has one. `None` if that is in another
+    /// currency than the sell columns.
+    #[must_use]
+    pub fn earning_tariff(&self) -> Option<&Tariff> {
+        let sold = self.sold.as_ref()?;
+        match self.other_charges.iter().rfind(|charge| charge.is_resale_of(sold)) {
+            Some(resale) => Some(&resale.tariff).filter(|tariff| tariff.currency == sold.currency),
+            None => Some(sold),
+        }
+    }
+
     /// The profit from a sell and a buy charge.
     #[must_use]
     pub fn profit(&self, sold: &BilledAmount, bought: &BilledAmount) -> Option<Decimal> {
@@ -111,6 +122,7 @@ impl CdrPrices {
         let (sold, bought) = (deal.sold.as_ref(), deal.bought.as_ref());
         let charge = |tariff: Option<&Tariff>| tariff.map(|tariff| tariff.charge(duration_ms));
         let (sell, buy) = (charge(sold), charge(bought));
+        let earned = if deal.other_charges.is_empty() { sell } else { charge(deal.earning_tariff()) };
         let named = [sold, bought].into_iter().flatten().map(|tariff| tariff.destination);
         Self {
             billed_seconds: sell.map_or(begun, |charge| charge.seconds),
@@ -122,7 +134,7 @@ impl CdrPrices {
             buy_billed_seconds: buy.map(|charge| charge.seconds),
             buy_currency: bought.map(|tariff| tariff.currency),
             exchange_rate: sell.and(buy).and(deal.exchange),
-            profit: sell.and_then(|sell| deal.profit(&sell, &buy.unwrap_or_default())),
+            profit: earned.and_then(|earned| deal.profit(&earned, &buy.unwrap_or_default())),
             destination: named.into_iter().find(|name| !name.is_empty()).unwrap_or_default(),
             sell_prefix: sold.map(|tariff| tariff.prefix),
             buy_prefix: bought.map(|tariff| tariff.prefix),

@@ -9,6 +9,7 @@ use crate::csv_file::COLUMNS;
 use crate::other_charges::{self, OtherCharge};
 use crate::read::{Filter, RowByColumnName};
 use cdr::{Cdr, Column};
+use rating::ChargeRole;
 use rust_decimal::Decimal;
 
 /// Columns that reveal nothing about the other party of a call.
@@ -210,7 +211,8 @@ pub fn row(filter: &Filter, mut row: RowByColumnName) -> Option<RowByColumnName>
 pub fn customer_row(account: &str, columns: RowByColumnName) -> Option<RowByColumnName> {
     let whole = Cdr::from_map(&columns);
     let mut shown = own_side(account, columns, whole.incoming(account).is_some())?;
-    let known = call_log_fields(account, &whole).into_iter().filter(|(_, value)| !value.is_empty());
+    let fields = call_log_fields(account, &whole).into_iter().chain(resold_call_fields(account, &whole));
+    let known = fields.filter(|(_, value)| !value.is_empty());
     shown.extend(known.map(|(name, value)| (name.to_owned(), value)));
     Some(shown)
 }
@@ -254,6 +256,28 @@ fn call_log_fields(account: &str, row: &Cdr) -> Vec<(&'static str, String)> {
     let audio = [Column::SilentSide, Column::SilentMs, Column::AudioFault, Column::AudioDiagnosis];
     let audio = audio.map(|column| (column.name(), row.get(column)));
     fields.into_iter().chain(audio).map(|(name, value)| (name, value.to_owned())).collect()
+}
+
+/// What a reseller's call log shows of a call that it pays for: the direction, and the customer if the row leaves no
+/// doubt about it.
+fn resold_call_fields(reseller: &str, row: &Cdr) -> Vec<(&'static str, String)> {
+    let charges: Vec<_> = row.charges().collect();
+    let Some(resale) = charges.iter().find(|charge| charge.account == reseller && charge.role == ChargeRole::Reseller)
+    else {
+        return Vec::new();
+    };
+    let mut sales = charges.iter().filter(|charge| {
+        matches!(charge.role, ChargeRole::Caller | ChargeRole::Forwarder) && charge.number == resale.number
+    });
+    let (Some(sale), None) = (sales.next(), sales.next()) else { return vec![("direction", "outbound".to_owned())] };
+    let mut fields = vec![("customer", sale.account.clone())];
+    if sale.role == ChargeRole::Caller && sale.account == row.get(Column::IngressAccount) {
+        fields.push(("direction", "outbound".to_owned()));
+        fields.push(("caller_in", row.get(Column::CallerIn).to_owned()));
+    } else {
+        fields.push(("direction", "forwarded".to_owned()));
+    }
+    fields
 }
 
 fn own_side(account: &str, mut columns: RowByColumnName, is_incoming: bool) -> Option<RowByColumnName> {

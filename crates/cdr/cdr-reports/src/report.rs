@@ -54,6 +54,9 @@ pub struct Request {
     pub bundle_credits: Vec<BundleCredit>,
     /// The fees to add to the revenue.
     pub fees: Vec<FeeRevenue>,
+    /// For a profit report: the reseller of each account that has one. Such an account's costs count as its reseller's,
+    /// and what it pays is not our revenue.
+    pub resellers: BTreeMap<String, String>,
     /// The groups that have a row in every period up to now, even without calls.
     pub always_listed: Vec<GroupKey>,
 }
@@ -142,10 +145,28 @@ impl Request {
         Ok(Report { range: self.times.resolve(&self.timezone, now)?, rows, totals })
     }
 
+    /// Moves the group of a reseller's customer to the reseller, without its revenue. Returns whether the group passes the
+    /// filter by payer, which the store could not apply.
+    fn fold_into_reseller(&self, key: &mut GroupKey, measures: &mut Measures) -> bool {
+        if self.resellers.is_empty() {
+            return true;
+        }
+        if let Some(reseller) = self.resellers.get(&key.payer) {
+            key.payer.clone_from(reseller);
+            *measures = Measures { revenue: cdr::Amount(0), charges: 0, billed_seconds: 0, ..*measures };
+        }
+        let is_selected =
+            self.only.iter().all(|(dimension, value)| *dimension != Dimension::Payer || *value == key.payer);
+        if !self.by.contains(&Dimension::Payer) {
+            key.payer.clear();
+        }
+        is_selected
+    }
+
     /// The sums of the accounts in one time zone, without the names that a customer must not see.
     fn groups(&self, store: &dyn Store, zone: &str, range: &TimeRange, now: Wall) -> Result<MeasuresByGroup, Error> {
         let dimensions = self.dimensions();
-        let query = TotalsQuery {
+        let mut query = TotalsQuery {
             since: range.since,
             until: range.until,
             only: self.only.clone(),
@@ -153,16 +174,22 @@ impl Request {
             period: self.period,
             timezone: Some(zone.to_owned()),
         };
+        if !self.resellers.is_empty() {
+            query.only.retain(|(dimension, _)| *dimension != Dimension::Payer);
+            if !query.by.contains(&Dimension::Payer) {
+                query.by.push(Dimension::Payer);
+            }
+        }
         let filters_destination = self.only.iter().any(|(dimension, _)| *dimension == Dimension::Destination);
         let mut groups = MeasuresByGroup::new();
         let is_in_zone = |account: &str| self.account_zones.get(account).unwrap_or(&self.timezone) == zone;
         let refunds = refunds(store, &query, self.bundle_credits.iter().filter(|credit| is_in_zone(&credit.account)))?;
         let fees = group_fees(&query, self.fees.iter().filter(|fee| is_in_zone(&fee.account)))?;
         let of_ledger = refunds.into_iter().chain(fees).map(|group| (None, group));
-        for (sip_code, GroupTotals { start, mut key, measures }) in
+        for (sip_code, GroupTotals { start, mut key, mut measures }) in
             self.totals(store, &query, range)?.into_iter().chain(of_ledger)
         {
-            if !is_in_zone(&key.payer) {
+            if !self.fold_into_reseller(&mut key, &mut measures) || !is_in_zone(&key.payer) {
                 continue;
             }
             if let Some(trunks) = &self.customer_trunks {

@@ -145,8 +145,14 @@ impl TotalsContribution {
             currency: sell.as_ref().map_or(row.get(Column::Currency), |sell| sell.posted().1).to_owned(),
         };
         let mut facts = vec![Self { key: key.clone(), measures: traffic(row) }];
+        let others = row.other_charges();
         if let Some(sell) = &sell {
-            let cost = profit.map_or(Amount(0), |it| sell.amount - it);
+            let cost = match profit {
+                // The profit may be that from the reseller's charge.
+                Some(_) if others.iter().any(|charge| charge.role == ChargeRole::Reseller) => converted_cost(row),
+                Some(profit) => sell.amount - profit,
+                None => Amount(0),
+            };
             let cost = sell.exchange_rate().map_or(cost, |rate| Amount::of(cost.to_decimal().saturating_mul(rate)));
             facts[0].measures += Measures { cost, ..money(sell) };
         }
@@ -160,10 +166,9 @@ impl TotalsContribution {
                 facts.push(Self { key: GroupKey { currency: currency.to_owned(), ..key.clone() }, measures });
             }
         }
-        let others = row.other_charges();
         // The cost of inbound minutes is set against the revenue from the account that was called.
-        let called =
-            others.iter().find(|charge| charge.role == ChargeRole::Called).map_or(&key.payer, |charge| &charge.account);
+        let called = others.iter().find(|charge| charge.pays() && charge.role.is_inbound());
+        let called = called.map_or(&key.payer, |charge| &charge.account);
         for charge in &others {
             let mut key = GroupKey {
                 destination: charge.destination.clone(),
@@ -182,6 +187,13 @@ impl TotalsContribution {
         }
         facts
     }
+}
+
+/// The buy amount in the currency of the sell columns.
+fn converted_cost(row: &Cdr) -> Amount {
+    let bought = row.amount(Column::BuyAmount).unwrap_or_default();
+    let rate = row.get(Column::ExchangeRate).parse().unwrap_or_default();
+    Amount::of(bought.to_decimal().saturating_mul(rate))
 }
 
 fn money(charge: &Charge) -> Measures {

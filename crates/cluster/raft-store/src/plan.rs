@@ -271,9 +271,8 @@ impl DraftTables<'_> {
         limits::check_rows(&change.put, None)?;
         let before = self.tables.clone();
         let delta = delta::make(&mut self.tables, change);
-        if let Err(errors) =
-            self.nodes.withheld.check(delta.rows(), None).and_then(|()| self.tables.validate_since(&before))
-        {
+        let verdict = self.nodes.withheld.check(delta.rows(), None).and_then(|()| self.tables.validate_since(&before));
+        if let Err(errors) = verdict.and_then(|()| self.replica.side.check_tables(&before, &self.tables)) {
             self.tables = before;
             return Err(TableStoreError::Refused(errors));
         }
@@ -308,6 +307,7 @@ impl DraftTables<'_> {
             rebase.check(self.replica, (expected, self.revision), &self.tables, &after)?;
         }
         after.validate().map_err(TableStoreError::Refused)?;
+        self.replica.side.check_tables(&self.tables, &after).map_err(TableStoreError::Refused)?;
         let (mut counts, mut newer) = (ChangedRowCounts::default(), Ok(()));
         self.tables.steps(&after, |step| {
             give_way();

@@ -12,6 +12,14 @@ use tokio::sync::{broadcast, watch};
 const MESSAGING_NOTICE_CAPACITY: usize = 1_024;
 
 impl SideState {
+    /// Checks that a change of the tables agrees with what the ledger has recorded.
+    ///
+    /// # Errors
+    /// Returns each account whose reseller can no longer change.
+    pub fn check_tables(&self, before: &schema::Tables, after: &schema::Tables) -> Result<(), Vec<schema::Error>> {
+        self.ledger.read().check_reseller_changes(before, after)
+    }
+
     /// Reads the state of a store whose tables are at `revision`. Fails if a record is unreadable.
     pub fn load(records: &dyn StoredRecords, revision: u64) -> Result<Self, TableStoreError> {
         Ok(Self {

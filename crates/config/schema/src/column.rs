@@ -160,6 +160,8 @@ pub enum CustomerRight {
     Diversion,
     /// Delete recordings.
     DeleteRecordings,
+    /// Resell: manage customers of its own, and their prices and invoices.
+    Customers,
 }
 
 /// When a column appears in exported TOML.

@@ -29,6 +29,7 @@ mod porting;
 mod products;
 pub mod profiles;
 pub mod qualifier;
+mod resellers;
 pub mod resource;
 pub mod revision;
 mod routing_number;

@@ -16,7 +16,7 @@ use serde_json::Value;
 use std::sync::{Arc, LazyLock};
 
 /// The keys that describe a product itself.
-const OWN_PRODUCT_KEYS: [&str; 3] = ["name", "description", "currency"];
+const OWN_PRODUCT_KEYS: [&str; 4] = ["account", "name", "description", "currency"];
 /// The lists whose entries are inherited by name.
 const NAMED_LIST_KEYS: [&str; 2] = ["fee", "bundle"];
 
@@ -169,7 +169,7 @@ impl ProductInheritance {
             [call_control, allowed_countries, notifications, api_keys, colleagues]
         );
         inherit!("self_service.", offered, rights, [max_channels, min_channels, emergency_addresses, block_callers]);
-        inherit!("self_service.", offered, rights, [divert_all, delete_recordings]);
+        inherit!("self_service.", offered, rights, [divert_all, delete_recordings, customers]);
         account.self_service = (rights != SelfService::default()).then_some(rights);
 
         account.fees.retain(|fee| self.has_override(&entry_path("fee", &fee.name)));

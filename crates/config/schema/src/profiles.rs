@@ -43,7 +43,9 @@ impl Tables {
     /// Brings the trunks and accounts up to date with the rows that have changed since `before`.
     pub(crate) fn inherit_keys(&mut self, before: &Self) -> Result<(), Vec<ValidationError>> {
         self.follow_profiles(before)?;
-        self.follow_products(before)
+        self.follow_products(before)?;
+        self.follow_resellers(before);
+        Ok(())
     }
 
     /// Merges the trunks that have changed since `before`, or whose profiles have.

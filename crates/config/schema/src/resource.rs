@@ -11,6 +11,7 @@ mod json_row;
 mod ownership;
 mod patch;
 mod reference;
+mod reseller_rights;
 mod rights;
 mod sources;
 mod writers;
@@ -19,6 +20,7 @@ pub use customer::CustomerEditContext;
 pub use edit::{EditAction, EditOutcome, MIN_PASSWORD_CHARS, RowEdit, RowEdits};
 pub use json_row::{JsonRow, MAX_INLINE_CHILD_ROWS};
 pub use ownership::{Audience, RiskyEditOptIns};
+pub use reseller_rights::{is_seller_column, may_reseller_set};
 pub use sources::SourceAddressApproval;
 pub use writers::{ChangeKeeper, KeptChanges};
 

@@ -10,6 +10,7 @@ mod life_cycle;
 mod menus;
 mod numbering;
 mod numbers;
+mod resellers;
 mod routes;
 mod trunks;
 mod warnings;
@@ -67,6 +68,7 @@ impl Tables {
         rules.webhooks();
         rules.mailers();
         rules.brands();
+        rules.resellers();
         rules.storage();
         rules.streams();
         rules.groups_and_menus();
@@ -183,6 +185,7 @@ impl Validator<'_> {
     /// Checks that a referenced row exists.
     fn refer(&mut self, key: &RowKey, field: &'static str, kind: Kind, name: Option<&Name>) {
         let Some(name) = name else { return };
+        self.check_price_owner(key, field, kind, name);
         let is_built_in = kind == Kind::Announcement && prompts::BUILT_IN_NAMES.contains(&&**name);
         let there = is_built_in || self.tables.by_name(kind).is_some_and(|table| table.has(name));
         // Finding a suggestion is slow, and a list may have a million wrong names.
@@ -229,6 +232,7 @@ impl Validator<'_> {
     fn account(&mut self, row: &Account) {
         let key = RowKey::Account(row.name.clone());
         self.account_domain(&key, row);
+        self.refer(&key, "parent", Kind::Account, row.parent.as_ref());
         self.account_announcements(row);
         if let Some(to) = &row.divert {
             self.destination(&key, "divert", to);
@@ -288,13 +292,6 @@ impl Validator<'_> {
         for name in self.tables.mailers().keys().skip(1) {
             let what = "there is more than one mailer".into();
             self.fault(RowKey::Mailer(name.clone()), "name", what, "change the existing one instead");
-        }
-    }
-
-    fn brands(&mut self) {
-        for name in self.tables.brands().keys().skip(1) {
-            let what = "there is more than one brand".into();
-            self.fault(RowKey::Brand(name.clone()), "name", what, "change the existing one instead");
         }
     }
 

@@ -84,7 +84,7 @@ impl CallEffectExecutor {
             let Some((kind, subject)) = PoolKind::parse(name) else { return false };
             let is_needed = || {
                 if kind.follows_account() {
-                    call.accounts().any(|account| **account == *subject)
+                    with_resellers(&self.trunks.view(), call.accounts()).any(|account| **account == *subject)
                 } else {
                     call.pools().any(|pool| pool == name)
                 }
@@ -103,7 +103,7 @@ impl CallEffectExecutor {
         }
         let view = self.trunks.view();
         let of_legs = call.pools().filter_map(|name| view.limited(name));
-        let of_accounts = call.accounts().filter_map(|account| view.pool(account));
+        let of_accounts = with_resellers(&view, call.accounts()).filter_map(|account| view.pool(account));
         for pool in with_paid_pools(&view, of_legs.chain(of_accounts)) {
             self.adopt_pool(slot, pool);
         }
@@ -137,9 +137,15 @@ fn list_pools<'v>(view: &'v View, purpose: &'v ChannelPurpose) -> impl Iterator<
         ChannelPurpose::Admit { .. } => (None, &[], &[]),
         ChannelPurpose::Egress { pools, payers, .. } => (None, pools, payers),
     };
-    let accounts = purpose.leg().counted_account().into_iter().chain(payers);
+    let accounts = with_resellers(view, purpose.leg().counted_account().into_iter().chain(payers));
     let of_leg = line.into_iter().chain(pools.iter().filter_map(|name| view.limited(name)));
     of_leg.chain(accounts.filter_map(|account| view.pool(account)))
+}
+
+/// Adds each account's reseller, whose limits count the calls of its customers.
+fn with_resellers<'v>(view: &'v View, accounts: impl Iterator<Item = &'v Name>) -> impl Iterator<Item = &'v Name> {
+    accounts
+        .flat_map(|account| std::iter::once(account).chain(view.reseller_of(account).map(|reseller| &reseller.name)))
 }
 
 /// Adds the pool of an account's paid channels after its total, if the account may burst.

@@ -86,6 +86,7 @@ fn head() -> Tables {
             external_id: None,
             base: None,
             import: None,
+            account: None,
             rounding: Default::default(),
             currency: "EUR".parse().expect("it reads"),
         }

@@ -67,6 +67,8 @@ pub struct View {
     pools: pools::PoolIndex,
     /// The suspended accounts. Every attempt is checked against them, and usually there are none.
     suspended: FxHashSet<Name>,
+    /// Whether any account has a reseller. Otherwise a call looks for none.
+    has_resellers: bool,
     screening: Arc<Screening>,
     blocks: Arc<::fraud::BlockingIncidentIndex>,
     /// In a simulation, the start of the past call. It selects time bands and opening hours, but not which rates are in
@@ -75,7 +77,12 @@ pub struct View {
 }
 
 fn suspended(tables: &Tables) -> FxHashSet<Name> {
-    tables.accounts().find(schema::tables::IndexTerm::Suspended).map(|row| row.name.clone()).collect()
+    let mut names = FxHashSet::default();
+    for account in tables.accounts().find(schema::tables::IndexTerm::Suspended) {
+        names.insert(account.name.clone());
+        names.extend(tables.customers_of(&account.name).map(|customer| customer.name.clone()));
+    }
+    names
 }
 
 /// Trunks indexed by name and by the ways in which a request identifies them.
@@ -110,6 +117,7 @@ impl View {
             accounts: AccountIndex::default().updated(&Tables::default(), tables),
             pools: pools::PoolIndex::default().updated(&Tables::default(), tables),
             suspended: suspended(tables),
+            has_resellers: tables.has_resellers(),
             has_did_blocks: tables.numbers().find(schema::tables::IndexTerm::OpenLength).next().is_some(),
             screening: Arc::new(Screening::build(tables)),
             blocks: Arc::default(),
@@ -144,6 +152,7 @@ impl View {
             accounts: previous.accounts.updated(&previous.tables, tables),
             pools: previous.pools.updated(&previous.tables, tables),
             suspended: suspended(tables),
+            has_resellers: tables.has_resellers(),
             has_did_blocks: tables.numbers().find(schema::tables::IndexTerm::OpenLength).next().is_some(),
             screening: touched.keep(Kind::Screen, &previous.screening, || Screening::build(tables)),
             blocks: Arc::clone(&previous.blocks),
@@ -270,7 +279,17 @@ impl View {
         self.tables.accounts().get(name)
     }
 
-    /// Whether there is an account, and it is suspended.
+    /// The reseller of an account, whose prices and limits apply besides the account's own.
+    #[must_use]
+    #[inline]
+    pub fn reseller_of(&self, account: &str) -> Option<&Arc<schema::Account>> {
+        if !self.has_resellers {
+            return None;
+        }
+        self.account(self.account(account)?.parent.as_ref()?)
+    }
+
+    /// Whether there is an account, and it or its reseller is suspended.
     #[must_use]
     pub fn is_suspended(&self, account: Option<&Name>) -> bool {
         account.is_some_and(|name| self.suspended.contains(name))

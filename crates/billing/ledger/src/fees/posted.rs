@@ -64,7 +64,7 @@ impl FeeCharge {
 impl PostedFees {
     pub(super) fn needs_renewal(&self, wanted: &Subscription, day: Day) -> bool {
         if self.subscription.lines.is_empty() {
-            return !wanted.lines.is_empty();
+            return !wanted.lines.is_empty() || self.subscription.reseller != wanted.reseller;
         }
         self.subscription != *wanted || self.next_charge_day().is_some_and(|next| next <= day)
     }

@@ -3,6 +3,7 @@
 mod caller_ids;
 mod life_cycle;
 mod reopening;
+mod reseller;
 mod schedule;
 
 use super::customer::{CustomerEditContext, changed_by_provider};
@@ -170,7 +171,9 @@ impl RowEdits {
         if !faults.is_empty() {
             return Err(placed(faults.into_iter().map(|fault| self.refusal(before, &after, fault)).collect()));
         }
-        before.check_ownership(&after, self.permits, true).map_err(placed)?;
+        // A reseller moves DIDs between its stock and its customers, and can move nothing else.
+        let permits = RiskyEditOptIns { moves: self.permits.moves || self.reseller(before).is_some(), ..self.permits };
+        before.check_ownership(&after, permits, true).map_err(placed)?;
         for number in deleted_numbers {
             if !self.permits.foreign && !after.numbers().contains_key(&number) {
                 after.check_unused_caller(number).map_err(placed)?;
@@ -215,7 +218,9 @@ impl RowEdits {
         let was = tables.get(key).filter(|row| self.audience.sees(tables, row));
         let was = was.ok_or_else(|| vec![EditError::not_found(key)])?;
         // A sell deck is visible to its accounts, but belongs to none of them.
-        if self.audience.account().is_some() && was.account().is_none() {
+        let reseller = self.reseller_of_row(tables, &was);
+        let is_foreign = self.audience.account().is_some_and(|account| was.account() != Some(account));
+        if is_foreign && reseller.is_none() {
             return Err(vec![forbidden(format!("{key} does not belong to the account")).of_row(key)]);
         }
         if let Some(wanted) = &edit.if_match {
@@ -232,6 +237,9 @@ impl RowEdits {
             EditAction::Entries { field, add, remove, .. } => {
                 self.patch(tables, &was, &patch::of_entries(&was.to_full_json(), field, add, remove), nodes)
             }
+            EditAction::Delete { cascade, .. } if let Some(reseller) = &reseller => {
+                reseller::delete_row(tables, reseller, &was, *cascade)
+            }
             EditAction::Delete { cascade, .. } => self.delete(tables, &was, *cascade, nodes),
             EditAction::Create { .. } => Ok(()),
         };
@@ -241,6 +249,10 @@ impl RowEdits {
     /// Reads a new row. It belongs by default to the account that the request is confined to.
     fn created(&self, tables: &Tables, kind: Kind, parent: Option<&Name>, row: &Value) -> EditResult<Vec<Row>> {
         let mut row = checked(kind, row)?.clone();
+        if let Some(reseller) = self.reseller_of_new_row(tables, kind, &row) {
+            reseller::complete_new_row(tables, &reseller, kind, &mut row);
+            return read(tables, kind, parent, row);
+        }
         if let Some(account) = self.audience.account()
             && kind.section().column("account").is_some()
             && row["account"].is_null()
@@ -293,6 +305,9 @@ impl RowEdits {
         row: &Value,
         nodes: &CustomerEditContext,
     ) -> EditResult<RowKey> {
+        if let Some(reseller) = self.reseller_of_new_row(tables, kind, row) {
+            return self.create_for_reseller(tables, &reseller, (kind, parent), row, nodes);
+        }
         if self.audience.is_customer() {
             self.check_new(tables, kind, row)?;
         }
@@ -338,6 +353,9 @@ impl RowEdits {
         super::ownership::hide(&self.audience, &mut sent);
         self.audience.may_change(tables, kind, &patch::changed_fields(patch, &sent))?;
         self.check_no_hashes(tables, kind, patch)?;
+        if let Some(reseller) = self.reseller_of_patch(tables, was, patch) {
+            return self.patch_for_reseller(tables, &reseller, was, patch, nodes);
+        }
         if let Row::Number(did) = was {
             self.leave_status(did, patch, &mut new)?;
         }
@@ -453,6 +471,7 @@ impl RowEdits {
         let is_internal = row.as_ref().is_some_and(|row| self.audience.sees(after, row))
             && (absent.is_some()
                 || field == "extension"
+                || field == "series"
                 || CustomerRight::of_table(key.kind()) == Some(CustomerRight::CallFlows));
         if self.audience.is_customer() && !is_internal {
             let refusal =

@@ -38,7 +38,7 @@ fn successor(was: &Trunk, now: &Trunk) -> Option<IpAddr> {
 }
 
 /// Whether this is a unicast address outside the local, private and shared ranges (RFC 6890).
-fn is_public(address: IpAddr) -> bool {
+pub(super) fn is_public(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(ip) => {
             !ip.is_private() && !matches!(ip.octets(), [0 | 127 | 224..=255, ..] | [169, 254, ..] | [100, 64..=127, ..])

@@ -56,6 +56,9 @@ impl Audience {
             row.is_some_and(|row| is_it(row.sell_deck.as_ref()) || is_it(row.inbound_deck.as_ref()))
                 || tables.trunks().find(IndexTerm::Account(account)).any(|trunk| is_it(trunk.sell_deck()))
         };
+        if self.is_customer() && tables.find_manager(row).is_some_and(|reseller| reseller.name == *account) {
+            return true;
+        }
         match (row, row.account()) {
             (Row::Deck(deck), _) => pays_by(&deck.name),
             (Row::Rate(rate), _) => pays_by(&rate.deck),
@@ -168,7 +171,8 @@ impl Tables {
         let mut fields = row.to_public_json();
         hide(audience, &mut fields);
         if let Audience::Customer(account) = audience {
-            self.mask(row.key().kind().section(), account, &mut fields);
+            // A reseller sees the destinations of a customer as that customer does.
+            self.mask(row.key().kind().section(), row.account().unwrap_or(account), &mut fields);
         }
         if let (Row::Rate(rate), Audience::Customer(_), Value::Object(fields)) = (row, audience, &mut fields) {
             let conditions = rate.qualifier.conditions();
@@ -209,6 +213,9 @@ impl Tables {
     pub(super) fn is_available(&self, key: &RowKey, account: &Name) -> bool {
         match self.account_of(key) {
             _ if matches!(key, RowKey::Number(it) if self.did(*it).is_some_and(|did| !did.in_service())) => false,
+            Some(owner) if matches!(key.kind(), Kind::Deck | Kind::Product) => {
+                owner == *account || self.parent_of(account) == Some(&owner)
+            }
             Some(owner) => owner == *account,
             None => {
                 matches!(key, RowKey::Announcement(name) if prompts::BUILT_IN_NAMES.contains(&&**name))
@@ -330,6 +337,8 @@ impl OwnershipCheck<'_> {
         for RowReference { field, how, target } in row.references().into_iter().filter(is_new) {
             let what = match (how, row.account(), self.after.account_of(&target)) {
                 (_, account, owner) if account == owner.as_ref() => continue,
+                // Validation checks the references to a reseller and to its prices.
+                (ReferenceKind::Table("account" | "deck" | "product"), ..) => continue,
                 (ReferenceKind::CallerId | ReferenceKind::Number, _, Some(owner)) => {
                     format!("caller ID {} is a number of account `{owner}`", target.id())
                 }

@@ -290,6 +290,10 @@ table! {
         /// The rows that the customer has deleted, which files do not create again. Tandem maintains it.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         deleted_by_customer: Vec<Name> = maintained_list().label("rows"),
+        /// The account's [reseller](../billing/resellers.md), which bills it and pays you for its calls. It cannot
+        /// change once the account has been charged or has paid.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        parent: Option<Name> = name_of("account").optional().since(29),
     }
 }
 
@@ -312,15 +316,24 @@ impl Account {
         self.kind == Some(AccountKind::Carrier)
     }
 
-    /// The factor for the thresholds of the fraud detectors. A carrier's follows its channels, unless one is set.
+    /// Whether it may manage customers of its own.
+    #[must_use]
+    pub fn may_resell(&self) -> bool {
+        self.rights().grants(CustomerRight::Customers)
+    }
+
+    /// The factor for the thresholds of the fraud detectors. That of a carrier or reseller follows its channels, unless
+    /// one is set.
     #[must_use]
     pub fn fraud_tolerance(&self) -> u32 {
         /// The channels of an office for which the thresholds are made, and of a carrier without a limit.
         const FRAUD_BASELINE_CHANNELS: u32 = 4;
         const ASSUMED_CHANNELS_IF_UNLIMITED: u32 = 120;
         match self.fraud.as_ref().map_or(1, |fraud| fraud.tolerance) {
-            1 if self.is_carrier() => if self.channels == 0 { ASSUMED_CHANNELS_IF_UNLIMITED } else { self.channels }
-                .div_ceil(FRAUD_BASELINE_CHANNELS),
+            1 if self.is_carrier() || self.may_resell() => {
+                if self.channels == 0 { ASSUMED_CHANNELS_IF_UNLIMITED } else { self.channels }
+                    .div_ceil(FRAUD_BASELINE_CHANNELS)
+            }
             written => written,
         }
     }

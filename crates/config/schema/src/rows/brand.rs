@@ -1,8 +1,9 @@
 //! `[[brand]]`: how the provider appears to its customers.
 
+use super::mailer::MAIL_ADDRESS_SYNTAX;
 use super::{Name, Transport};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{HOST_SYNTAX, NAME_SYNTAX, TEXT_SYNTAX, ValueSyntax, keyword};
+use crate::column::syntax::{HOST_SYNTAX, NAME_SYNTAX, TEXT_SYNTAX, ValueSyntax, keyword, name_of};
 use crate::column::table::table;
 use crate::column::value::{SpannedTomlValue, ValueResult, http_url, problem, text};
 use base64::Engine as _;
@@ -12,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use std::hash::BuildHasher as _;
 
 table! {
-    /// Your name and logo in the [customer portal](../console/self-service.md#your-brand). There can be only one.
+    /// Your name and logo in the [customer portal](../console/self-service.md#your-brand). You have one brand, and
+    /// so does each reseller.
     #[section(heading = "`[[brand]]`", since = 19)]
     #[check(check)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -37,6 +39,12 @@ table! {
         /// The transport of provisioned phones.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         sip_transport: Option<Transport> = keyword().optional().unset("TCP if the node has it").since(20),
+        /// The [reseller](../billing/resellers.md) whose customers see this brand instead of yours.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        account: Option<Name> = name_of("account").optional().since(29),
+        /// The sender's address in mail to this brand's customers. Your mail server must be allowed to send from it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        mail_from: Option<Name> = MAIL_ADDRESS_SYNTAX.optional().unset("that of the mailer").since(29),
     }
 }
 

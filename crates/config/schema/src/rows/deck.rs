@@ -49,6 +49,9 @@ table! {
             .unset("kept")
             .since(10)
             .provider_only(),
+        /// The [reseller](../billing/resellers.md) that owns the deck. Only its customers can pay by it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        account: Option<Name> = name_of("account").optional().since(29),
     }
 }
 

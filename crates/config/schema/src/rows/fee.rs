@@ -28,6 +28,8 @@ words! {
         Channel = "channel",
         /// For each of the account's SIP users.
         Line = "line",
+        /// For each customer of a reseller.
+        Customer = "customer",
     }
 }
 
@@ -94,8 +96,9 @@ table! {
         /// The fee's name in the ledger. Unique within the account.
         name: Name = NAME_SYNTAX.required(),
         /// The unit. `number` counts the account's active DIDs. `channel` counts the account's `channels`
-        /// or, if that is 0, the sum of its trunks' `channels`. `line` counts its SIP users.
-        per: FeeUnit = keyword().or(FeeUnit::Account).always_exported().value_since("line", 26),
+        /// or, if that is 0, the sum of its trunks' `channels`. `line` counts its SIP users. A reseller also
+        /// [pays for the units of its customers](../billing/resellers.md#what-the-reseller-pays), whom `customer` counts.
+        per: FeeUnit = keyword().or(FeeUnit::Account).always_exported().value_since("line", 26).value_since("customer", 29),
         /// Price per unit and period in the account's currency, with at most six decimals.
         amount: Decimal = AMOUNT_SYNTAX.read_by(amount).required(),
         /// The DIDs that count, for a fee per number.

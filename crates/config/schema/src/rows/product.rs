@@ -60,6 +60,9 @@ table! {
         billing_period: Option<BillingPeriod> = keyword().optional(),
         /// What the customer may do itself.
         self_service: Option<SelfService> = nested().if_any_set(),
+        /// The [reseller](../billing/resellers.md) that owns the product. Only its customers can have it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        account: Option<Name> = name_of("account").optional().since(29),
     }
 }
 

@@ -53,6 +53,10 @@ table! {
         /// Delete its recordings.
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         delete_recordings: bool = BOOLEAN_SYNTAX.or(false).since(26),
+        /// [Resell](../billing/resellers.md): manage its own customers, and add some until it has this many. 0 allows
+        /// none of that.
+        #[serde(skip_serializing_if = "is_zero")]
+        customers: u32 = number(0..=10_000).or(0).since(29),
     }
 }
 
@@ -80,6 +84,7 @@ impl Default for SelfService {
             block_callers: false,
             divert_all: false,
             delete_recordings: false,
+            customers: 0,
         }
     }
 }
@@ -105,6 +110,7 @@ impl SelfService {
             CustomerRight::BlockedCallers => self.block_callers,
             CustomerRight::Diversion => self.divert_all,
             CustomerRight::DeleteRecordings => self.delete_recordings,
+            CustomerRight::Customers => self.customers > 0,
         }
     }
 }

@@ -32,6 +32,10 @@ pub enum IndexTerm<'r> {
     Domain(&'r str),
     /// The account is suspended.
     Suspended,
+    /// The account is a customer of this reseller.
+    Parent(&'r str),
+    /// The account is a customer of any reseller.
+    Resold,
     /// The DID is a block.
     OpenLength,
     /// The DID has this status.
@@ -156,6 +160,7 @@ impl IndexedRow for Account {
             .chain(self.domain.as_deref().map(IndexTerm::Domain))
             .chain(self.divert.as_ref().map(IndexTerm::LeadsTo))
             .chain(self.suspended.then_some(IndexTerm::Suspended))
+            .chain(self.parent.iter().flat_map(|parent| [IndexTerm::Parent(parent), IndexTerm::Resold]))
             .chain(services(self.location.as_deref(), None))
     }
 }

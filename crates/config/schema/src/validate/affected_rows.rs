@@ -42,6 +42,12 @@ impl RowsToRevalidate {
 
     /// Adds the rows affected by one row's change; returns `false` if that could be any row.
     fn add(&mut self, before: &Tables, after: &Tables, key: &RowKey, now: Option<&Row>) -> bool {
+        if matches!(key.kind(), Kind::Account | Kind::Deck | Kind::Product)
+            && let (Some(was), Some(now)) = (before.get(key), now)
+            && reseller_of(&was) != reseller_of(now)
+        {
+            return false;
+        }
         if let RowKey::Account(name) = key {
             self.account(before, after, name);
         } else if let RowKey::User(name) = key {
@@ -113,7 +119,7 @@ impl RowsToRevalidate {
             self.numbers.extend(after.numbers().find(IndexTerm::Account(name)).map(|row| row.number));
             let is_customer = |row: &crate::Invoicing| row.seller.as_ref() == Some(name);
             let customers = after.accounts().values().filter(|row| row.invoice.as_deref().is_some_and(is_customer));
-            self.accounts.extend(customers.map(|row| row.name.clone()));
+            self.accounts.extend(customers.chain(after.customers_of(name)).map(|row| row.name.clone()));
         }
     }
 
@@ -146,4 +152,9 @@ impl RowsToRevalidate {
             level = level.into_iter().flat_map(forwarding).collect();
         }
     }
+}
+
+/// The reseller of an account, or the one that owns a deck or product.
+fn reseller_of(row: &Row) -> Option<&Name> {
+    if let Row::Account(account) = row { account.parent.as_ref() } else { row.account() }
 }

@@ -186,6 +186,7 @@ fn account() -> impl Strategy<Value = Row> {
             blocked_callers: Vec::from_iter(prepaid.then(|| "4470".parse().expect("it reads"))),
             writers: None,
             deleted_by_customer: Vec::new(),
+            parent: None,
         };
         Row::Account(row.into())
     })
@@ -330,6 +331,7 @@ fn row() -> impl Strategy<Value = Row> {
                 external_id: None,
                 base: None,
                 import: None,
+                account: None,
                 rounding: Default::default(),
                 currency: "USD".parse().expect("it reads"),
             }

@@ -171,9 +171,9 @@ impl CdrCalleeFields {
         }
         let originator = attempt.payer().or(core.caller.as_deref()).and_then(|caller| caller.source.origin().account());
         let is_in_leg = |account: &Name| {
-            let mut forwarders = attempt.plan.bill_to.iter().flat_map(|bill_to| bill_to.requesters());
-            [originator, attempt.plan.target.counted_account()].contains(&Some(account))
-                || forwarders.any(|forwarder| forwarder == account)
+            let forwarders = attempt.plan.bill_to.iter().flat_map(|bill_to| bill_to.requesters());
+            let mut parties = originator.into_iter().chain(attempt.plan.target.counted_account()).chain(forwarders);
+            parties.any(|party| party == account || env.view.reseller_of(party).is_some_and(|it| it.name == *account))
         };
         for account in core.resources.pools.take_uncharged_bursts(is_in_leg) {
             let Some(charge) = env.view.account(&account).and_then(|row| Charge::of_burst(row)) else { continue };
@@ -192,6 +192,8 @@ impl CdrCalleeFields {
         // An outside party that leaves a bridge has not passed the call on.
         let is_over = *self.trunk == *schema::Trunk::BRIDGE_NAME
             && old.destination.direction() != crate::record::CallDirection::Inbound;
+        let ended_sale = old.deal.as_ref().and_then(|deal| deal.sold.as_ref()).filter(|_| is_over);
+        let others = others.filter(|charge| ended_sale.is_none_or(|sold| !charge.is_resale_of(sold)));
         let continued = others.chain(old.sell_charge(core, env).filter(|_| !is_over));
         let mut charges: Vec<_> = continued.map(|old| Charge { tariff: old.tariff.after(billed_ms), ..old }).collect();
         if self.deal.is_none() && charges.is_empty() {
@@ -256,7 +258,13 @@ impl CdrCalleeFields {
             deal.other_charges = deal.other_charges.into_iter().filter(|charge| charge.role.pays()).collect();
         }
         if caller.is_emergency_transfer(attempt.number) {
-            let other_charges = Some(deal.other_charges).filter(|charges| !charges.is_empty())?;
+            let is_for_emergency =
+                |charge: &Charge| charge.role == ChargeRole::Reseller && *charge.number == *sale.sold_as;
+            let other_charges: Box<[Charge]> =
+                deal.other_charges.into_iter().filter(|it| !is_for_emergency(it)).collect();
+            if other_charges.is_empty() {
+                return None;
+            }
             deal = LegRating { other_charges, ..LegRating::default() };
         }
         Some(Arc::new(deal))

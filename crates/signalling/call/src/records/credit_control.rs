@@ -14,7 +14,8 @@ use crate::records::charging::{CdrCalleeFields, is_charged};
 use crate::records::meter::{AccountLegPrice, CreditMeter, CreditMeters};
 use ledger::credit::{CreditTerms, Money};
 use primitives::clock::{Instant, Now, Wall};
-use routing::Attempt;
+use rating::{Charge, ChargeRole};
+use routing::{Attempt, BillTo};
 use schema::Name;
 
 impl CdrCalleeFields {
@@ -151,8 +152,10 @@ pub(crate) fn wanted(
     let account = caller.source.account();
     let sale = plan.sale(&account, at);
     // Most accounts have no credit limit, so their rates are not looked up before the answer.
-    let is_limited =
-        sale.accounts().filter_map(|name| env.view.account(name)).any(|payer| CreditTerms::may_hold(payer));
+    let is_limited = sale.accounts().any(|name| {
+        let mut payers = env.view.account(name).into_iter().chain(env.view.reseller_of(name));
+        payers.any(|payer| CreditTerms::may_hold(payer))
+    });
     let mut deal = is_limited.then(|| env.view.binding_deal(&sale)).flatten();
     // The charges that continue from a menu are covered by the menu's reservation until this attempt is answered.
     if let Some((deal, onward)) = deal.as_mut().zip(core.change.transfer.as_ref().and_then(|it| core.program(it.by))) {
@@ -160,10 +163,21 @@ pub(crate) fn wanted(
         if plan.bill_to.as_ref().is_some_and(|new| is_charged(charged, new.role, &new.account, &new.number)) {
             deal.sold = None;
         }
-        let others = deal.other_charges.iter().filter(|new| !is_charged(charged, new.role, &new.account, &new.number));
+        let others = deal.other_charges.iter().filter(|new| !is_covered_by_menu(env, charged, new));
         deal.other_charges = others.cloned().collect();
     }
     let prices = deal.iter().flat_map(|deal| AccountLegPrice::all(env, deal, at));
     let prices = prices.filter(|price| !caller.is_callback_to(plan) || *price.account() == account);
     prices.flat_map(AccountLegPrice::with_daily).map(|price| price.first_reservation()).collect()
+}
+
+/// Whether a menu that was answered with the charges `charged` has already reserved credit for `charge`.
+fn is_covered_by_menu(env: &NodeContextWithTime<'_>, charged: &BillTo, charge: &Charge) -> bool {
+    if charge.role != ChargeRole::Reseller {
+        return is_charged(charged, charge.role, &charge.account, &charge.number);
+    }
+    charged.chain().any(|party| {
+        let is_its_reseller = env.view.reseller_of(&party.account).is_some_and(|it| *it.name == *charge.account);
+        is_its_reseller && party.role.pays_outbound() && *party.number == *charge.number
+    })
 }

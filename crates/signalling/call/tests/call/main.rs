@@ -55,6 +55,7 @@ mod prices;
 mod push;
 mod queues;
 mod rerouting;
+mod resellers;
 mod restart_setup;
 mod services;
 mod session;

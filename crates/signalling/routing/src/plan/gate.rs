@@ -55,6 +55,9 @@ pub(super) fn screen_ported(
     at: Wall,
 ) -> Result<(), Refusal> {
     check_blocklists(view, trunk, ported.route_digits())?;
+    if let Some(reseller) = view.reseller_party(&payer.account, &payer.number) {
+        screen_ported(view, None, &reseller, ported, caller, at)?;
+    }
     let deck = view.deck_name(payer).and_then(|deck| view.tables().deck_chain(deck)).filter(|deck| deck.has_closed());
     match deck.map(|deck| view.quote(&deck, (ported.number.digits(), false), caller.network(), at)) {
         Some(RateLookupResult::Closed(_)) => Err(Refusal::DeniedCalled("price list")),
@@ -70,8 +73,24 @@ pub fn is_domestic_lrn(ported: Ported) -> bool {
 }
 
 /// Rejects a destination that a fraud incident or the paying account's sell deck blocks. Also rejects one without a
-/// rate if the account has a spending limit, because unrated calls would bypass the limit.
+/// rate if the account has a spending limit, because unrated calls would bypass the limit. The account's reseller must
+/// pass too.
 pub(super) fn authorize(
+    view: &View,
+    payer: &BillTo,
+    called: &CalledNumber,
+    ported: Option<Ported>,
+    caller: CallerId,
+    at: Wall,
+) -> Result<(), Refusal> {
+    authorize_account(view, payer, called, ported, caller, at)?;
+    match view.reseller_party(&payer.account, &payer.number) {
+        Some(reseller) => authorize_account(view, &reseller, called, ported, caller, at),
+        None => Ok(()),
+    }
+}
+
+fn authorize_account(
     view: &View,
     payer: &BillTo,
     called: &CalledNumber,
@@ -83,10 +102,12 @@ pub(super) fn authorize(
         return Err(FRAUD_BLOCK_REFUSAL);
     }
     let Some(account) = view.account(&payer.account) else { return Ok(()) };
+    // A reseller would otherwise earn from a call that only we pay for.
+    let needs_price = account.is_limited() || payer.role == ChargeRole::Reseller;
     let is_to_did = || called.routed_number().is_some_and(|number| view.active_number(number).is_some());
     let quote = match payer.deck.as_ref().or(account.sell_deck.as_ref()).and_then(|deck| view.tables().deck_chain(deck))
     {
-        Some(deck) if account.is_limited() || deck.has_closed() => {
+        Some(deck) if needs_price || deck.has_closed() => {
             view.quote(&deck, view.rated_digits(called, ported), caller.network(), at)
         }
         // A carrier has no sell deck, and must reach our DIDs whatever limits its account has.
@@ -96,7 +117,7 @@ pub(super) fn authorize(
     match quote {
         RateLookupResult::Closed(_) => Err(Refusal::DeniedCalled("price list")),
 
-        RateLookupResult::Unknown if account.is_limited() => Err(Refusal::Unpriced),
+        RateLookupResult::Unknown if needs_price => Err(Refusal::Unpriced),
         RateLookupResult::Unknown | RateLookupResult::Price(_) => Ok(()),
     }
 }
@@ -120,8 +141,8 @@ pub(super) fn diversion<'v>(view: &'v View, row: &Number) -> Option<&'v Destinat
 }
 
 /// The charges for reaching a DID: that of the carrier which delivers the call on `ingress`, and that of the DID's
-/// owner, unless the owner itself is the `caller`.
-pub(super) fn inbound_charges(view: &View, ingress: Option<&Trunk>, caller: &str, row: &Number) -> [Option<BillTo>; 2] {
+/// owner and its reseller, unless the owner itself is the `caller`.
+pub(super) fn inbound_charges(view: &View, ingress: Option<&Trunk>, caller: &str, row: &Number) -> [Option<BillTo>; 3] {
     let charge = |role, account: Name, deck: &Name| BillTo {
         account,
         number: row.number.to_string().into(),
@@ -133,11 +154,16 @@ pub(super) fn inbound_charges(view: &View, ingress: Option<&Trunk>, caller: &str
         let deck = trunk.ingress.as_ref()?.buy_deck.as_ref()?;
         Some(charge(ChargeRole::IngressVendor, trunk.account.clone().unwrap_or_default(), deck))
     });
-    let of_owner = owner(view, row).filter(|owner| ***owner != *caller).and_then(|owner| {
+    let called_owner = owner(view, row).filter(|owner| ***owner != *caller);
+    let of_reseller = called_owner.and_then(|owner| {
+        let reseller = view.reseller_of(owner)?;
+        Some(charge(ChargeRole::ResellerInbound, reseller.name.clone(), reseller.inbound_deck.as_ref()?))
+    });
+    let of_owner = called_owner.and_then(|owner| {
         let deck = view.account(owner)?.inbound_deck.as_ref()?;
         Some(charge(ChargeRole::Called, owner.clone(), deck))
     });
-    [of_carrier, of_owner]
+    [of_carrier, of_owner, of_reseller]
 }
 
 /// The trunk on whose terms a DID forwards a call to `called`: the trunk to which the DID routes, and none if it routes

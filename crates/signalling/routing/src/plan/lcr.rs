@@ -147,7 +147,16 @@ impl<'v> PricingContext<'v> {
         buyer: PayerAndRatedNumber<'v>,
         class: CallRatingClass<'v>,
     ) -> Result<Self, BlockedPrefixError> {
-        let deck = buyer.account.and_then(|account| view.tables().deck_chain(view.sell_deck(account, buyer.deck)?));
+        let mut deck = buyer.account.and_then(|account| view.tables().deck_chain(view.sell_deck(account, buyer.deck)?));
+        // We earn the reseller's price. The customer's own deck can only block the call.
+        if let Some(reseller) = buyer.account.and_then(|account| view.reseller_of(account)) {
+            let digits = buyer.sold_as.unwrap_or((buyer.number, buyer.is_short));
+            let quote = deck.map(|deck| view.quote(&deck, digits, buyer.caller.network(), buyer.at));
+            if let Some(RateLookupResult::Closed(prefix)) = quote {
+                return Err(BlockedPrefixError(prefix));
+            }
+            deck = reseller.sell_deck.as_ref().and_then(|name| view.tables().deck_chain(name));
+        }
         let mut trade = Self {
             view,
             buyer,

@@ -87,12 +87,26 @@ impl<'v> PayerRestrictions<'v> {
         };
         let user = user.filter(|user| user.is_restricted() && user.account.as_ref() == account.map(|row| &row.name));
         let incident = account.and_then(|account| view.blocks().blocking_high_risk(&account.name));
-        let is_restricted = user.is_some() || incident.is_some() || account.is_some_and(Account::is_restricted);
+        let is_restricted = user.is_some()
+            || incident.is_some()
+            || account.is_some_and(|account| account.is_restricted() || account.parent.is_some());
         is_restricted.then_some(Self { view, origin, account, user, incident })
     }
 
-    /// Rejects a leg that breaks a restriction, unless it is an emergency call.
+    /// Rejects a leg that breaks a restriction of the payer or its reseller, unless it is an emergency call.
     pub(super) fn check(&self, request: LegRequest<'_>) -> Result<(), ExplainedRefusal> {
+        self.check_own(request)?;
+        let Some(payer) = self.view.reseller_party(&request.payer.account, &request.payer.number) else {
+            return Ok(());
+        };
+        let reseller = self.view.account(&payer.account).map(|row| &**row);
+        match Self::of(self.view, reseller, self.origin, None) {
+            Some(restrictions) => restrictions.check_own(LegRequest { payer: &payer, ..request }),
+            None => Ok(()),
+        }
+    }
+
+    fn check_own(&self, request: LegRequest<'_>) -> Result<(), ExplainedRefusal> {
         let LegRequest { payer, trunk, ported, caller, at } = request;
         let called = CalledNumber::parse(&payer.number).map_err(|_| (Refusal::InvalidNumber, String::new()))?;
         if self.is_emergency(&called) {

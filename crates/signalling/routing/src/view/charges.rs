@@ -43,7 +43,7 @@ impl<'a> CallRatingInputs<'a> {
         self.bill_to.into_iter().flat_map(BillTo::chain).skip(1)
     }
 
-    /// The accounts that may be charged for the call, found without a rate lookup.
+    /// The accounts that may be charged for the call, found without a rate lookup. Their resellers are charged too.
     pub fn accounts(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         std::iter::once(self.payer).chain(self.earlier().map(|earlier| &*earlier.account))
     }
@@ -141,7 +141,29 @@ impl View {
         let charge = |earlier: &BillTo| self.charge(earlier, sale);
         let mut charges: Vec<_> = sale.earlier().filter_map(charge).collect();
         charges.reverse();
+        if self.has_resellers {
+            charges.extend(self.reseller_charges(sale));
+        }
         charges
+    }
+
+    /// The charges of the resellers whose customers have placed or forwarded the call. They do not depend on whether the
+    /// customer has a price.
+    fn reseller_charges(&self, sale: &CallRatingInputs<'_>) -> Vec<Charge> {
+        let earlier = sale.earlier().filter(|party| party.role.pays_outbound());
+        let mut requests: Vec<(&str, &str)> = earlier.map(|party| (&*party.account, &*party.number)).collect();
+        requests.reverse();
+        if !sale.is_internal() {
+            requests.push((sale.payer, sale.sold_as));
+        }
+        let charge = |(customer, number)| self.charge(&self.reseller_party(customer, number)?, sale);
+        requests.into_iter().filter_map(charge).collect()
+    }
+
+    /// The reseller of `customer`, as the payer of that customer's call to `number`.
+    pub(crate) fn reseller_party(&self, customer: &str, number: &str) -> Option<BillTo> {
+        let account = self.reseller_of(customer)?.name.clone();
+        Some(BillTo { account, number: number.into(), role: ChargeRole::Reseller, deck: None, previous: None })
     }
 
     /// All charges of [`View::deal`] as one list, from the caller's to the vendor's.

@@ -28,9 +28,11 @@ impl View {
         &self.blocks
     }
 
-    /// The fraud incident that blocks calls of `payer` to `called`.
+    /// The fraud incident of `payer` or its reseller that blocks calls to `called`.
     pub(crate) fn fraud_block(&self, payer: &str, called: &CalledNumber) -> Option<&Incident> {
-        self.blocks.blocking(self.tables(), payer, international(called)?)
+        let number = international(called)?;
+        let incident_of = |account: &str| self.blocks.blocking(self.tables(), account, number);
+        incident_of(payer).or_else(|| incident_of(&self.reseller_of(payer)?.name))
     }
 
     /// The leg as fraud control counts it; `None` for an ordinary one.

@@ -209,7 +209,13 @@ impl View {
         if self.pools.of_legs.is_empty() {
             return names;
         }
-        let mut add = |kind, subject: &str| names.extend(self.find_pool(kind, subject).map(|pool| pool.name.clone()));
+        let mut add = |kind, subject: &str| {
+            let is_of_account = matches!(kind, PoolKind::Inbound | PoolKind::Outbound | PoolKind::Account);
+            let reseller = if is_of_account { self.reseller_of(subject) } else { None };
+            for subject in std::iter::once(subject).chain(reseller.map(|reseller| &*reseller.name)) {
+                names.extend(self.find_pool(kind, subject).map(|pool| pool.name.clone()));
+            }
+        };
         let target = &attempt.target;
         if let AttemptTarget::User(user) = target {
             add(PoolKind::Line, &user.name);

@@ -81,8 +81,16 @@ fn head() -> Tables {
     let mut tables = Tables::default();
     let currency = "EUR".parse().expect("it reads");
     tables.put(Row::Deck(
-        Deck { name: "d".into(), external_id: None, base: None, import: None, rounding: Default::default(), currency }
-            .into(),
+        Deck {
+            name: "d".into(),
+            external_id: None,
+            base: None,
+            import: None,
+            account: None,
+            rounding: Default::default(),
+            currency,
+        }
+        .into(),
     ));
     tables
 }

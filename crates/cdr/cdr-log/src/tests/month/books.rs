@@ -1,9 +1,10 @@
 //! Ledger, invoices, statements, reports and re-rating agree, whatever changes in the tables between a call, its posting
 //! and the end of its month. `BOOKS_SEEDS` sets the number of generated quarters.
 
+mod resellers;
 mod vendors;
 
-use super::changing_provider::{CUSTOMERS, Provider, place};
+use super::changing_provider::{CUSTOMERS, Provider, RESELLER, place};
 use super::*;
 use cdr::{Amount, Cdr, Dimension, MemoryStore, Sink as _};
 use cdr_reports::{BundleCredit, Kind, Request, TimeRangeInput};
@@ -14,6 +15,7 @@ use ledger::{BillingRecord, LedgerEntry};
 use schema::BillingPeriod;
 
 const CALLS: u64 = 180;
+const BILLED_ACCOUNTS: [&str; 3] = [CUSTOMERS[0].0, CUSTOMERS[1].0, RESELLER];
 /// Each month, and the day after its end in every time zone, counted from 1 March. June has only late charges.
 const MONTHS: [(&str, u64); 4] = [("2026-03", 32), ("2026-04", 62), ("2026-05", 93), ("2026-06", 123)];
 
@@ -85,7 +87,7 @@ impl Quarter {
     /// Closes the periods that have ended. The first customer is invoiced monthly, and all others by `cycle`.
     fn close(&mut self, cycle: BillingPeriod) {
         self.close_vendors(cycle);
-        for ((account, ..), cycle) in CUSTOMERS.into_iter().zip([BillingPeriod::Monthly, cycle]) {
+        for (account, cycle) in BILLED_ACCOUNTS.into_iter().zip([BillingPeriod::Monthly, cycle, cycle]) {
             let (billing, period) = (self.billing(account), self.last_period(account, cycle));
             if billing.history.closed_through() >= Some(period.last) {
                 continue;
@@ -111,7 +113,7 @@ impl Quarter {
 
     /// Credits, cancels or reissues an account's last invoice, or posts a one-off charge. Returns which it did.
     fn correct(&mut self, random: &mut SeededRng) -> &'static str {
-        let (account, amount, reference) = (random.pick(&CUSTOMERS).0, "0.37".to_owned(), self.now.to_string());
+        let (account, amount, reference) = (random.pick(&BILLED_ACCOUNTS), "0.37".to_owned(), self.now.to_string());
         let (billing, records) = (self.billing(account), self.records(account));
         let last =
             records.iter().rev().find_map(|record| invoice_of(record).unwrap()).filter(|it| !it.is_credit_note());
@@ -252,7 +254,7 @@ impl Quarter {
 fn features(row: &Cdr, provider: &Provider) -> Vec<&'static str> {
     let mut all = Vec::new();
     // Searches, exports, events and the portal all give customers this view.
-    for shown in CUSTOMERS.iter().filter_map(|(account, ..)| export::customer_row(account, row.to_map())) {
+    for shown in BILLED_ACCOUNTS.iter().filter_map(|account| export::customer_row(account, row.to_map())) {
         let shown = format!("{shown:?}");
         assert!(!["deck", "terms", "buy_", "rated_", "gold", "cost"].iter().any(|it| shown.contains(it)), "{shown}");
     }
@@ -285,7 +287,7 @@ fn check_bursting(row: &Cdr) {
 
 async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
     let (mut random, start) = (SeededRng(seed), (MARCH + 1) * DAY);
-    let mut provider = Provider::new(&mut random, MARCH * DAY);
+    let mut provider = Provider::new(&mut random, MARCH * DAY, seed % 2 == 1);
     let switch = Switch::start(&provider.toml()).await;
     let mut quarter =
         Quarter { switch, store: MemoryStore::default(), pending: Default::default(), issued: Vec::new(), now: start };
@@ -302,7 +304,7 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
         quarter.close(cycle);
         if random.below(8) == 0 {
             seen.insert(quarter.correct(&mut random));
-            CUSTOMERS.iter().for_each(|(account, ..)| quarter.check_tax_reserve(account));
+            BILLED_ACCOUNTS.iter().for_each(|account| quarter.check_tax_reserve(account));
         }
         // The second node posts weeks late.
         let site = usize::from(random.below(3) == 0);
@@ -316,6 +318,7 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
             let row = crate::csv_file::CsvRowBuffers::default().cdr(&origin, &stored);
             seen.extend(features(&row, &provider));
             check_bursting(&row);
+            resellers::check_both_levels_are_charged(quarter.switch.view.tables(), &row);
             quarter.pending[site].push(row);
         }
     }
@@ -331,12 +334,13 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
             seen.extend((**name == *"channels" && *quantity < 0).then_some("product_refund"));
         }
     }
-    CUSTOMERS.iter().for_each(|(account, ..)| quarter.check(account));
+    BILLED_ACCOUNTS.iter().for_each(|account| quarter.check(account));
+    quarter.check_profit_from_reseller();
     for Issued { record, calls, late } in &quarter.issued {
         assert_eq!(quarter.itemised(record, late), *calls, "{:?}", record.number());
     }
     quarter.erase(random.pick(&["33142685300", "12012340001", "447400123456", "442071230003"]));
-    CUSTOMERS.iter().for_each(|(account, ..)| quarter.check_rerating(account));
+    BILLED_ACCOUNTS.iter().for_each(|account| quarter.check_rerating(account));
 }
 
 #[tokio::test]
@@ -347,6 +351,6 @@ async fn books_agree_while_products_rates_taxes_bundles_and_exchange_rates_chang
         run(seed, &mut seen).await;
     }
     let all = "bundle burst called caller cancel continued converted credit forwarder ingress_vendor jurisdiction \
-               late_cost menu offset one_off product_refund reissue trunk_deck vendor yearly_fee";
+               late_cost menu offset one_off product_refund reissue reseller reseller_inbound trunk_deck vendor yearly_fee";
     assert_eq!(Vec::from_iter(seen).join(" "), all);
 }

@@ -12,6 +12,8 @@ use testkit::{Agent, AgentScript, NetworkFaults, World};
 /// Name, currency, time zone and the DID that rings its PBX. The index is that of its user agent.
 pub(super) const CUSTOMERS: [(&str, &str, &str, &str); 2] =
     [("acme", "EUR", "Europe/Berlin", "+442071230001"), ("bolt", "USD", "America/New_York", "+442071230002")];
+/// The reseller of the first customer, in some quarters. It is billed in another currency and time zone.
+pub(super) const RESELLER: &str = "north";
 const CARRIER: usize = 2;
 const DECKS: [(&str, &str); 4] = [("euros", "EUR"), ("dollars", "USD"), ("gold", "EUR"), ("cost", "USD")];
 const EXTERNAL_NUMBERS: [&str; 4] = ["+447400123456", "+441134960123", "+12122349999", "+12012340001"];
@@ -70,6 +72,8 @@ pub(super) struct Provider {
     /// Euros per dollar. It has no date, so each change also rewrites the past.
     pub(super) exchange_rate: String,
     ported: String,
+    reseller: String,
+    is_first_customer_resold: bool,
 }
 
 fn price(random: &mut SeededRng) -> String {
@@ -77,22 +81,24 @@ fn price(random: &mut SeededRng) -> String {
 }
 
 impl Provider {
-    pub(super) fn new(random: &mut SeededRng, now: u64) -> Self {
-        let mut provider = Self { exchange_rate: "0.9213".to_owned(), ..Self::default() };
+    pub(super) fn new(random: &mut SeededRng, now: u64, is_first_customer_resold: bool) -> Self {
+        let mut provider = Self { exchange_rate: "0.9213".to_owned(), is_first_customer_resold, ..Self::default() };
         (0..DECKS.len()).for_each(|deck| provider.add_rates(random, deck, now));
         (0..CUSTOMERS.len()).for_each(|customer| provider.set_terms(random, customer));
+        provider.set_reseller_terms(random);
         provider
     }
 
     pub(super) fn change(&mut self, random: &mut SeededRng, now: u64) {
         let which = random.below(4) as usize;
-        match random.below(5) {
+        match random.below(6) {
             0 => self.add_rates(random, which, now),
             1 => self.exchange_rate = format!("0.{}", 8_000 + random.below(1_999)),
             2 => {
                 self.ported =
                     format!("[[ported]]\nnumber = '+12012340001'\nlrn = '+1{}2340000'\n", random.pick(&[201, 212]))
             }
+            3 => self.set_reseller_terms(random),
             _ => self.set_terms(random, which % CUSTOMERS.len()),
         }
     }
@@ -122,20 +128,37 @@ impl Provider {
             "{ name = 'uk', minutes = 9, prefixes = ['447'] }, { name = 'all', minutes = 99, prefixes = [''] }",
         ]);
         let product = random.pick(&["", "product = 'trunk'", "product = 'trunk'\nchannels = 30", "product = 'yearly'"]);
+        let is_resold = index == 0 && self.is_first_customer_resold;
+        let (parent, seller) =
+            if is_resold { (format!("parent = '{RESELLER}'"), RESELLER) } else { (String::new(), "us") };
         self.customers[index] = format!(
             "[[trunk]]\nname = '{name}'\naccount = '{name}'\nrefer = 'follow'\n\
              ingress = {{ from = '192.0.2.{host}', plan = 'all', caller_policy = 'pass'{of_trunk} }}\n\
              egress = {{ gateways = ['192.0.2.{host}:5060'] }}\n\
              [[account]]\nname = '{name}'\ncurrency = '{currency}'\ntimezone = '{zone}'\nplan = 'all'\n\
-             sell_deck = '{deck}'\ninbound_deck = '{inbound}'\nbundle = [{bundle}]\n{product}\n\
+             sell_deck = '{deck}'\ninbound_deck = '{inbound}'\nbundle = [{bundle}]\n{product}\n{parent}\n\
              fee = [{{ name = 'service', amount = {fee} }}]\n\
-             [account.invoice]\nname = '{name}'\naddress = ['2 Quay']\nseller = 'us'\ntax = [\n\
+             [account.invoice]\nname = '{name}'\naddress = ['2 Quay']\nseller = '{seller}'\ntax = [\n\
              {{ name = 'Sales tax', percent = '{tax}' }}, {{ name = 'Levy', percent = '2.5', from = '2026-04-11' }}]\n"
         );
     }
 
+    fn set_reseller_terms(&mut self, random: &mut SeededRng) {
+        let [deck, inbound] = [(); 2].map(|()| random.pick(&["euros", "dollars"]));
+        let bundle = random.pick(&["", "{ name = 'all', minutes = 7, prefixes = [''] }"]);
+        let fee = price(random);
+        self.reseller = format!(
+            "[[account]]\nname = '{RESELLER}'\ncurrency = 'USD'\ntimezone = 'America/Chicago'\nplan = 'all'\n\
+             sell_deck = '{deck}'\ninbound_deck = '{inbound}'\nbundle = [{bundle}]\n\
+             fee = [{{ name = 'channels', per = 'channel', amount = {fee} }}, \
+                    {{ name = 'customers', per = 'customer', amount = '2.10' }}, {{ name = 'service', amount = '3' }}]\n\
+             [account.invoice]\nname = 'North'\naddress = ['3 Quay']\ntax_id = 'DE987654321'\nseries = 'N'\n\
+             seller = 'us'\ntax_percent = '19'\n"
+        );
+    }
+
     pub(super) fn toml(&self) -> String {
-        let mut text = [FIXED_TABLES, &self.ported, &self.customers.concat()].concat();
+        let mut text = [FIXED_TABLES, &self.ported, &self.customers.concat(), &self.reseller].concat();
         for ((name, currency), rates) in DECKS.iter().zip(&self.rates) {
             let _ = writeln!(text, "[[deck]]\nname = '{name}'\ncurrency = '{currency}'\nrate = [{rates}]");
         }

@@ -16,6 +16,7 @@ fn deck(name: &str) -> Row {
         external_id: None,
         base: None,
         import: None,
+        account: None,
         rounding: Default::default(),
         currency: "EUR".parse().expect("a currency"),
     }))

@@ -15,6 +15,7 @@ fn deck() -> DeckRows {
             external_id: None,
             base: None,
             import: None,
+            account: None,
             rounding: Default::default(),
             currency: "EUR".parse().expect("it reads"),
         }

@@ -191,8 +191,8 @@ impl<'a> Planner<'a> {
         let restrictions =
             PayerRestrictions::of(view, paying, self.query.origin, led.by.map(|row| &**row)).filter(|_| is_requested());
         // Blocked prefixes are left to `by_money`, which reports them.
-        let unpriced = payer.as_deref().filter(|_| {
-            paying.is_some_and(schema::Account::is_limited)
+        let unpriced = payer.as_deref().filter(|payer| {
+            (view.reseller_of(payer).is_some() || paying.is_some_and(schema::Account::is_limited))
                 && !self.is_unlisted_emergency
                 && !self.country.is_some_and(|country| country.helplines().any(|helpline| *helpline == **text))
                 && gate::authorize(self.view, requester, called, self.hints.ported, self.caller, self.query.at)
@@ -208,7 +208,10 @@ impl<'a> Planner<'a> {
                 continue;
             }
             if let Some(payer) = unpriced.filter(|payer| !gate::is_internal(payer, CallOrigin::Trunk(trunk))) {
-                let why = || format!("{payer} has a spending limit, and its sell deck has no price for this number");
+                let why = || match view.reseller_of(payer) {
+                    Some(reseller) => format!("{payer} or its reseller {} has no price for this number", reseller.name),
+                    None => format!("{payer} has a spending limit, and its sell deck has no price for this number"),
+                };
                 self.note(false, || (format!("trunk {}", item.trunk), by_words(Some(&index.name), prefix, led), why()));
                 continue;
             }
