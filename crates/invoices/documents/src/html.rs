@@ -1,11 +1,13 @@
 //! Lays out an invoice as a printable page, without scripts or external resources.
 
+use crate::Logo;
 use crate::content::{InvoiceContent, InvoiceTable, Party};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 const STYLESHEET: &str = include_str!("invoice.css");
+const LOGO_STYLE: &str = "display: block; max-height: 16mm; max-width: 60mm; margin: 0 0 1em auto";
 
-pub(crate) fn render(content: &InvoiceContent) -> String {
+pub(crate) fn render(content: &InvoiceContent, logo: Option<&Logo>) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -16,6 +18,9 @@ pub(crate) fn render(content: &InvoiceContent) -> String {
                 style { (PreEscaped(STYLESHEET)) }
             }
             body {
+                @if let Some(logo) = logo {
+                    img src=(logo.to_data_url()) alt="" style=(LOGO_STYLE);
+                }
                 header { h1 { (content.title) } (party(&content.seller)) }
                 section.heading {
                     div { h2 { "Customer" } (party(&content.customer)) }

@@ -6,10 +6,12 @@
 pub mod content;
 mod html;
 pub mod journal;
+mod logo;
 mod pdf;
 mod ubl;
 
 pub use content::{cover_letter, title};
+pub use logo::Logo;
 
 use invoicing::Invoice;
 use rust_decimal::Decimal;
@@ -51,9 +53,17 @@ impl InvoiceFileFormat {
     /// # Errors
     /// The format cannot represent the invoice correctly.
     pub fn render(self, invoice: &Invoice) -> Result<Vec<u8>, Error> {
+        self.render_with_logo(invoice, None)
+    }
+
+    /// Like [`Self::render`], with the seller's logo in HTML and, if it [fits](Logo::fits_pdf), in PDF.
+    ///
+    /// # Errors
+    /// The format cannot represent the invoice correctly.
+    pub fn render_with_logo(self, invoice: &Invoice, logo: Option<&Logo>) -> Result<Vec<u8>, Error> {
         match self {
-            Self::Html => Ok(html::render(&content::InvoiceContent::of(invoice)).into_bytes()),
-            Self::Pdf => pdf::render(&content::InvoiceContent::of(invoice)),
+            Self::Html => Ok(html::render(&content::InvoiceContent::of(invoice), logo).into_bytes()),
+            Self::Pdf => pdf::render(&content::InvoiceContent::of(invoice), logo.and_then(Logo::decode).as_ref()),
             Self::Xml => ubl::render(&invoice.clone().upgraded()).map(String::into_bytes),
         }
     }

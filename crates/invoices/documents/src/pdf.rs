@@ -6,6 +6,7 @@ mod text;
 
 use crate::Error;
 use crate::content::{InvoiceContent, InvoiceTable, Party};
+use crate::logo::RgbImage;
 use std::ops::Range;
 use std::rc::Rc;
 use text::{ShapedTextLine, Typesetter};
@@ -22,6 +23,9 @@ const PDF_BLOCK_GAP_PT: f32 = 16.0;
 const PDF_ROW_PADDING_PT: f32 = 3.0;
 /// Wider figures wrap, so that the descriptions keep some room.
 const MAX_NUMBER_COLUMN_WIDTH_PT: f32 = 84.0;
+const MAX_LOGO_WIDTH_PT: f32 = 170.0;
+const MAX_LOGO_HEIGHT_PT: f32 = 45.0;
+const LOGO_RESOURCE_NAME: pdf_writer::Name<'_> = pdf_writer::Name(b"Logo");
 
 #[derive(Clone, Copy)]
 struct PdfTextStyle {
@@ -91,13 +95,16 @@ struct PdfLayout {
     y: f32,
 }
 
-pub(crate) fn render(content: &InvoiceContent) -> Result<Vec<u8>, Error> {
+pub(crate) fn render(content: &InvoiceContent, logo: Option<&RgbImage>) -> Result<Vec<u8>, Error> {
     let mut layout = PdfLayout {
         typesetter: Typesetter::new()?,
         full_pages: Vec::new(),
         page: pdf_writer::Content::new(),
         y: PDF_CONTENT_TOP_PT,
     };
+    if let Some(logo) = logo {
+        layout.draw_logo(logo);
+    }
     layout.letterhead(content)?;
     layout.table(&content.charges, PDF_CONTENT_RIGHT_PT)?;
     for note in &content.notes {
@@ -122,7 +129,7 @@ pub(crate) fn render(content: &InvoiceContent) -> Result<Vec<u8>, Error> {
             line.draw(page, style, (x, 40.0 - top));
         }
     }
-    file::write(content, pages, layout.typesetter.fonts())
+    file::write(content, pages, layout.typesetter.fonts(), logo)
 }
 
 impl PdfLayout {
@@ -186,6 +193,17 @@ impl PdfLayout {
         party.lines.iter().try_fold(name, |block, line| {
             Ok(block.above(self.text(line, PDF_BODY_TEXT_STYLE, column.clone(), align)?))
         })
+    }
+
+    /// Places the logo at the right margin, above the seller's name.
+    fn draw_logo(&mut self, logo: &RgbImage) {
+        let scale = (MAX_LOGO_WIDTH_PT / f32::from(logo.width)).min(MAX_LOGO_HEIGHT_PT / f32::from(logo.height));
+        let width = f32::from(logo.width) * scale;
+        let height = f32::from(logo.height) * scale;
+        self.y -= height;
+        self.page.save_state().transform([width, 0.0, 0.0, height, PDF_CONTENT_RIGHT_PT - width, self.y]);
+        self.page.x_object(LOGO_RESOURCE_NAME).restore_state();
+        self.y -= PDF_BLOCK_GAP_PT / 2.0;
     }
 
     fn letterhead(&mut self, content: &InvoiceContent) -> Result<(), Error> {

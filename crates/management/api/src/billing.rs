@@ -158,3 +158,44 @@ pub struct ReratedAccount {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
+
+/// What a reseller has earned in a period, without tax.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Margin {
+    /// The first day, in each account's time zone.
+    pub from: String,
+    /// The last day.
+    pub through: String,
+    /// Whether the period has ended and the CDR store has all its calls.
+    pub complete: bool,
+    /// The sums for each currency. Nothing is converted.
+    pub totals: Vec<MarginTotal>,
+    /// The customers that had calls or charges.
+    pub customers: Vec<CustomerRevenue>,
+}
+
+/// A reseller's sums in one currency.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct MarginTotal {
+    /// The currency.
+    pub currency: String,
+    /// The customers' calls, fees and adjustments, less their bundle credits.
+    pub revenue: String,
+    /// The same for the reseller's own account.
+    pub cost: String,
+    /// Revenue minus cost.
+    pub margin: String,
+}
+
+/// What one customer of a reseller was charged.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct CustomerRevenue {
+    /// The customer's account.
+    pub account: String,
+    /// The currency of `revenue`.
+    pub currency: String,
+    /// The number of call charges.
+    pub call_count: u64,
+    /// Its calls, fees and adjustments, less its bundle credits.
+    pub revenue: String,
+}

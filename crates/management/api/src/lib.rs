@@ -48,8 +48,8 @@ mod voicemail;
 mod wire;
 
 pub use self::billing::{
-    AmendedInvoice, CancelInvoice, Charged, ClosePeriod, ClosedAccount, ClosedPeriod, CreditInvoice, Invoices, Rerate,
-    Rerated, ReratedAccount,
+    AmendedInvoice, CancelInvoice, Charged, ClosePeriod, ClosedAccount, ClosedPeriod, CreditInvoice, CustomerRevenue,
+    Invoices, Margin, MarginTotal, Rerate, Rerated, ReratedAccount,
 };
 pub use self::tables::{
     Applied, Apply, Attempt, Candidate, Charge, File, History, ProfileCatalogue, ProfileEntry, Revision,

@@ -36,16 +36,18 @@ pub(crate) enum MenuGroup {
     Administration,
     Calls,
     Service,
+    Resale,
     Portal,
 }
 
 impl MenuGroup {
     /// The groups in order, with their headings.
-    pub(crate) const ALL: [(Self, &str); 7] = [
+    pub(crate) const ALL: [(Self, &str); 8] = [
         (Self::Monitor, "Monitor"),
         (Self::Business, "Business"),
         (Self::Configuration, "Configuration"),
         (Self::Administration, "Administration"),
+        (Self::Resale, "Resale"),
         (Self::Calls, "Calls"),
         (Self::Service, "Phone service"),
         (Self::Portal, "Your account"),

@@ -64,7 +64,7 @@ impl Cx {
     }
 }
 
-/// The name and logo of a page: Tandem's for staff, and the provider's for customers and visitors.
+/// The name and logo of a page: Tandem's for staff, and the provider's or a reseller's for customers and visitors.
 struct Branding {
     name: String,
     /// The URL of the provider's logo.
@@ -78,9 +78,15 @@ impl Branding {
             return Self { name: "Tandem".to_owned(), logo: None, support: None };
         }
         let view = cx.view();
-        let brand = view.tables().brands().values().next();
+        let brand = crate::brand::find_for_viewer(cx);
+        let account = cx.principal().account.as_deref();
+        let name = match &brand {
+            Some(brand) if account.is_none() => brand.title.as_deref().or(brand.account.as_deref()).unwrap_or("Tandem"),
+            _ => provider_name(view.tables(), account),
+        };
+        let brand = brand.as_ref();
         Self {
-            name: provider_name(view.tables()).to_owned(),
+            name: name.to_owned(),
             logo: brand.and_then(|brand| brand.logo.as_deref()).map(assets::logo_url),
             support: brand.and_then(|brand| brand.support.clone()),
         }

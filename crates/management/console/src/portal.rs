@@ -10,6 +10,7 @@ mod colleagues;
 mod equipment;
 mod messages;
 mod numbers;
+mod resale;
 mod settings;
 
 use crate::commercial::{BULK_PAGE_TIMEOUT, account, invoice_files, invoices, rates};
@@ -68,7 +69,8 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::post("/portal/equipment/trunks/{name}", equipment::change_trunk),
         Page::get("/portal/equipment/users/{name}", equipment::moved_user),
     ];
-    calls_and_service.into_iter().chain(setting_pages()).chain(account_pages()).map(Page::for_customers).collect()
+    let others = setting_pages().into_iter().chain(resale::pages()).chain(account_pages());
+    calls_and_service.into_iter().chain(others).map(Page::for_customers).collect()
 }
 
 /// The pages that change the settings of the whole account.
@@ -159,7 +161,8 @@ async fn overview(cx: Cx) -> Reply {
 /// The link to the provider's page for payments, if it has one.
 fn top_up(cx: &Cx, account: &str) -> Markup {
     let view = cx.view();
-    let Some(page) = view.tables().brands().values().find_map(|it| it.top_up_url.as_deref()) else { return html! {} };
+    let brand = view.tables().brand_seen_by(Some(account));
+    let Some(page) = brand.and_then(|brand| brand.top_up_url.as_deref()) else { return html! {} };
     let (page, fragment) = page.split_at(page.find('#').unwrap_or(page.len()));
     let query = url("", &[("account", account)]).replace('?', if page.contains('?') { "&" } else { "?" });
     ui::primary_link(format!("{page}{query}{fragment}"), "Top up")
@@ -169,6 +172,8 @@ async fn prices(cx: Cx) -> Reply {
     let (view, audience) = (cx.view(), cx.audience());
     let main = view.account(cx.account()?).and_then(|account| account.sell_deck.as_deref());
     let own = view.tables().decks().values().filter(|deck| audience.sees(view.tables(), &Row::Deck(deck.head.clone())));
+    // The decks that a reseller sells by have their own page.
+    let own = own.filter(|deck| deck.head.account.as_deref() != cx.principal().account.as_deref());
     let mut decks: Vec<(&str, &str)> = own.map(|deck| (&*deck.head.name, &*deck.head.name)).collect();
     decks.sort_by_key(|(name, _)| Some(*name) != main);
     let Some(deck) = cx.value("deck").or(decks.first().map(|(name, _)| *name)) else {

@@ -16,6 +16,9 @@ use schema::resource::EditError;
 use schema::{Kind, RowKey};
 use serde_json::Value;
 
+/// Whether the user may set the column of a table at a dotted path.
+pub(crate) type ColumnFilter = fn(Kind, &str) -> bool;
+
 /// A form that adds or edits one row.
 pub(crate) struct RowForm {
     kind: Kind,
@@ -27,11 +30,12 @@ pub(crate) struct RowForm {
     original: Value,
     account: Option<String>,
     only: Option<Vec<String>>,
+    reseller_columns: Option<ColumnFilter>,
 }
 
 impl RowForm {
     pub(crate) const fn new(kind: Kind) -> Self {
-        Self { kind, key: None, parent: None, original: Value::Null, account: None, only: None }
+        Self { kind, key: None, parent: None, original: Value::Null, account: None, only: None, reseller_columns: None }
     }
 
     /// # Errors
@@ -60,12 +64,20 @@ impl RowForm {
         Self { only: Some(paths.iter().map(|path| (*path).to_owned()).collect()), ..self }
     }
 
+    /// The user is a reseller, and may set these columns instead of a customer's.
+    pub(crate) fn for_reseller(self, columns: ColumnFilter) -> Self {
+        Self { reseller_columns: Some(columns), ..self }
+    }
+
     /// The initial values of a new row. They are stored even if they have no field, and a secret among them is legible.
     pub(crate) fn preset(self, row: Value) -> Self {
         if self.key.is_some() { self } else { Self { original: row, ..self } }
     }
 
     fn fixed_account<'a>(&'a self, cx: &'a Cx) -> Option<&'a str> {
+        if self.reseller_columns.is_some() && self.account.is_some() {
+            return self.account.as_deref();
+        }
         cx.principal().account.as_deref().or(self.account.as_deref())
     }
 
@@ -77,6 +89,7 @@ impl RowForm {
             is_new: self.key.is_none(),
             has_account: self.fixed_account(cx).is_some(),
             rights: cx.principal().account.as_deref().map(rights),
+            reseller_columns: self.reseller_columns,
         }
     }
 

@@ -168,7 +168,7 @@ async fn admit(
         return Err(forged().into());
     }
     let may_upload = match cx.principal().account {
-        Some(_) => page.right == Some(schema::CustomerRight::CallFlows),
+        Some(_) => matches!(page.right, Some(schema::CustomerRight::CallFlows | schema::CustomerRight::Customers)),
         None => cx.may(Scope::Tables),
     };
     let uploader = may_upload.then_some((cx.uploads(), cx.user.principal.token.as_str()));

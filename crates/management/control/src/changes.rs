@@ -9,6 +9,7 @@ pub(crate) mod invoice_advice;
 pub mod numbers;
 pub mod operations;
 pub(crate) mod rate_terms;
+mod resale_advice;
 pub mod rows;
 pub(crate) mod schedules;
 pub mod setup;

@@ -7,11 +7,13 @@ mod corrections;
 pub mod invoice_files;
 pub mod invoice_numbers;
 mod listing;
+mod margin;
 pub(crate) mod tax_reserves;
 mod vendors;
 
 use crate::ControlPlane;
 use crate::billing::accounts::unknown;
+use crate::resellers::{is_reseller, require_seller_of, sees_account};
 use api::{Principal, Problem, Rerate, Rerated, ReratedAccount};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use invoicing::{AccountSnapshot, BalanceSide, BillingHistory, Invoice, Period, RerateOptions, Statement};
@@ -54,7 +56,7 @@ impl Invoicing {
     /// # Errors
     /// The account or period is invalid, or the CDR store is unavailable.
     pub async fn statement(&self, account: &str, period: &str) -> Result<Statement, Problem> {
-        if !self.principal.sees(Some(account)) {
+        if !sees_account(self.tables.view().tables(), &self.principal, account) {
             return Err(Problem::new(404, format!("there is no account `{account}`")));
         }
         let period = parse(period)?;
@@ -111,12 +113,18 @@ impl Invoicing {
     /// # Errors
     /// The request is invalid, or the named account cannot be re-rated.
     pub async fn rerate(&self, request: &Rerate) -> Result<Rerated, Problem> {
+        if let Some(account) = &request.account {
+            self.require_seller_of(account)?;
+        }
+        if request.vendor {
+            self.principal.require_staff("a re-rating of costs")?;
+        }
         let (options, mut accounts) = (self.options(request)?, Vec::new());
         self.store()?;
         let side = if request.vendor { BalanceSide::Vendor } else { BalanceSide::Customer };
         let mut selected = self.selected(request.account.as_deref());
-        if request.vendor && request.account.is_none() {
-            selected.retain(|name| self.is_vendor(name));
+        if request.account.is_none() {
+            selected.retain(|name| if request.vendor { self.is_vendor(name) } else { self.is_direct_customer(name) });
         }
         for account in selected {
             match self.rerate_one(&account, side, &options, request.post).await {
@@ -145,7 +153,8 @@ impl Invoicing {
             if request.account.is_none() {
                 return refuse("a deck can be chosen only for one account".to_owned(), "name the account too");
             }
-            if self.tables.view().deck(deck).is_none() {
+            let view = self.tables.view();
+            if view.deck(deck).is_none_or(|deck| !self.principal.sees(deck.head.account.as_deref())) {
                 return refuse(format!("there is no deck `{deck}`"), "`tandem decks` lists them");
             }
         }
@@ -181,6 +190,25 @@ impl Invoicing {
         view.tables().accounts().values().map(|it| it.name.to_string()).collect()
     }
 
+    fn sees(&self, account: &str) -> bool {
+        let view = self.tables.view();
+        // A reseller keeps the invoices of a customer that it has deleted.
+        sees_account(view.tables(), &self.principal, account)
+            || (is_reseller(view.tables(), &self.principal) && self.is_direct_customer(account))
+    }
+
+    fn require_seller_of(&self, account: &str) -> Result<(), Problem> {
+        require_seller_of(self.tables.view().tables(), &self.principal, account)
+    }
+
+    /// Whether the principal itself bills an account. The provider does not bill the customers of its resellers.
+    fn is_direct_customer(&self, account: &str) -> bool {
+        let view = self.tables.view();
+        let ledger = self.tables.ledger();
+        let reseller = ledger.reseller_of(view.tables(), account);
+        reseller.map(|name| &**name) == self.principal.account.as_deref()
+    }
+
     fn store(&self) -> Result<Arc<dyn cdr::Store>, Problem> {
         let off =
             || Problem::new(409, "billing needs the CDR store, which is off").hint("set `history = true` in [records]");
@@ -188,7 +216,7 @@ impl Invoicing {
     }
 
     async fn record(&self, number: &str) -> Result<BillingRecord, Problem> {
-        let record = self.tables.billing_record(number).await?.filter(|it| self.principal.sees(Some(&it.account)));
+        let record = self.tables.billing_record(number).await?.filter(|it| self.sees(&it.account));
         record.ok_or_else(|| {
             Problem::new(404, format!("there is no invoice `{number}`")).hint("`tandem invoices` lists them")
         })

@@ -18,6 +18,7 @@ pub mod pbx;
 pub mod permissions;
 mod plane;
 pub mod reports;
+pub mod resellers;
 pub mod routes;
 pub mod sample;
 mod simulate;

@@ -57,20 +57,22 @@ pub fn policy(tables: &Handle) -> LoginPolicy {
     LoginPolicy { second_factor: roles.collect() }
 }
 
-/// The address that customers open, without a final slash. `configured` is the node's `[http.portal] url`. A request's
+/// The address that the customer `account` opens, without a final slash. `configured` is the node's `[http.portal] url`. A request's
 /// Host header is no substitute, because the sender of the request chooses it.
 #[must_use]
-pub fn portal_url(tables: &Handle, configured: Option<&str>) -> Option<String> {
+pub fn portal_url(tables: &Handle, configured: Option<&str>, account: Option<&str>) -> Option<String> {
     let view = tables.view();
-    let branded = view.tables().brands().values().next().and_then(|brand| brand.portal_url.as_deref());
-    configured.or(branded).map(|url| url.trim_end_matches('/').to_owned())
+    let url_of = |reseller: Option<&str>| view.tables().brand_owned_by(reseller)?.portal_url.as_deref();
+    let reseller = account.and_then(|name| view.tables().parent_of(name));
+    let url = reseller.and_then(|name| url_of(Some(name))).or(configured).or_else(|| url_of(None))?;
+    Some(url.trim_end_matches('/').to_owned())
 }
 
 /// Completes a customer's invitation with the portal's URL, since customers may be unable to reach the console's.
 #[must_use]
 pub fn with_portal_url(invitation: Invitation, tables: &Handle, portal: Option<&str>) -> Invitation {
-    let is_customer = tables.logins().logins.get(&invitation.name).is_some_and(|login| login.account.is_some());
-    let url = portal_url(tables, portal).filter(|_| is_customer).map(|url| url + &invitation.path);
+    let account = tables.logins().logins.get(&invitation.name).and_then(|login| login.account.clone());
+    let url = account.and_then(|account| portal_url(tables, portal, Some(&account))).map(|url| url + &invitation.path);
     Invitation { url, ..invitation }
 }
 

@@ -80,6 +80,9 @@ pub async fn report(
     };
     let mut request = request(tables.view().tables(), principal, kind, query, now)?;
     if kind == Sums::Profit {
+        let resold = tables.ledger().list_resold_accounts(tables.view().tables());
+        request.resellers =
+            resold.iter().map(|(account, reseller)| (account.to_string(), reseller.to_string())).collect();
         request.bundle_credits = bundle_credits(tables, &request, now).await?;
         request.fees = read_fees(tables, &request, now).await?;
     }

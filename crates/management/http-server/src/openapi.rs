@@ -116,6 +116,9 @@ fn operation<S>(route: &Route<S>, generators: &mut SchemaGenerators) -> Value {
         operation["security"] = json!([{ "token": [scope.as_str()] }]);
         operation["x-account-tokens"] = json!(route.for_accounts);
     }
+    if route.for_resellers {
+        operation["x-reseller-tokens"] = json!(true);
+    }
     if route.for_customers {
         operation["x-customer-role"] = json!(true);
     }

@@ -48,7 +48,8 @@ pub(crate) type DocumentedHeader = (&'static str, &'static str);
 /// The request header that limits any token to one account.
 pub(crate) const ACCOUNT_HEADER: DocumentedHeader = (
     "Tandem-Account",
-    "Limit this request to what a `customer` token of this account may see and do. It never adds a permission",
+    "Limit this request to what a `customer` token of this account may see and do. It never adds a permission. A \
+     reseller may name one of its customers",
 );
 
 /// The request header of every operation that [has an effect](Route::has_effect).
@@ -68,6 +69,8 @@ pub(crate) struct Route<S> {
     pub(crate) for_accounts: bool,
     /// Whether the role `customer` may use the route without having its scope.
     pub(crate) for_customers: bool,
+    /// Whether the token of a reseller's account may use the route. With the role `customer` it needs no scope.
+    pub(crate) for_resellers: bool,
     /// Whether the operation changes something on behalf of a token, and so honours [`IDEMPOTENCY_KEY`].
     pub(crate) has_effect: bool,
     /// Whether the handler is [safe to run again](Route::repeatable).
@@ -116,6 +119,7 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
             scope: Some(Scope::Read),
             for_accounts: false,
             for_customers: false,
+            for_resellers: false,
             query: Vec::new(),
             headers: Vec::new(),
             body: Vec::new(),
@@ -156,6 +160,11 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
     /// Like [`Route::for_accounts`], and also open to the role `customer` whatever the scope.
     pub(crate) fn for_customers(self) -> Self {
         Self { for_accounts: true, for_customers: true, ..self }
+    }
+
+    /// Opens the route to resellers. Its handler must then confine the request to the reseller and its customers.
+    pub(crate) fn for_resellers(self) -> Self {
+        Self { for_resellers: true, ..self }
     }
 
     /// Declares the fields of `T` as query parameters.

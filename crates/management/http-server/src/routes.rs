@@ -114,7 +114,8 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
 /// Builds the router of one listener. The portal's has only the routes for accounts, and the public ones that read.
 pub(crate) fn router(state: AppState) -> Router {
     let mut router = Router::new();
-    let is_for_portal = |route: &Route| route.for_accounts || route.scope.is_none() && route.method.is_safe();
+    let is_for_portal =
+        |route: &Route| route.for_accounts || route.for_resellers || route.scope.is_none() && route.method.is_safe();
     for route in routes().into_iter().filter(|route| !state.guard.is_portal() || is_for_portal(route)) {
         let gate = from_fn_with_state(gate::RouteAccessGate::new(&route, state.clone()), gate::pass);
         let handler = route.handler.layer(DefaultBodyLimit::max(route.body_max)).layer(gate);

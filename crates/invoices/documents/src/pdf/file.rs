@@ -1,10 +1,11 @@
 //! The objects of a PDF file (ISO 32000-1): its pages and embedded fonts.
 
-use super::PAGE_SIZE;
 use super::font::{Font, bad_font};
 use super::text::resource_name;
+use super::{LOGO_RESOURCE_NAME, PAGE_SIZE};
 use crate::Error;
 use crate::content::InvoiceContent;
+use crate::logo::RgbImage;
 use flate2::Compression;
 use flate2::write::ZlibEncoder;
 use pdf_writer::types::{CidFontType, FontFlags, SystemInfo, UnicodeCmap};
@@ -19,6 +20,7 @@ pub(super) fn write(
     content: &InvoiceContent,
     pages: Vec<pdf_writer::Content>,
     fonts: &[Font],
+    logo: Option<&RgbImage>,
 ) -> Result<Vec<u8>, Error> {
     let (mut pdf, mut ids) = (Pdf::new(), Ref::new(1));
     let tree = ids.bump();
@@ -26,17 +28,32 @@ pub(super) fn write(
     pdf.document_info(ids.bump()).title(TextStr(&content.title)).author(TextStr(&content.seller.name));
     let fonts = fonts.iter().map(|font| embed(&mut pdf, &mut ids, font)).collect::<Result<Vec<Ref>, Error>>()?;
     let names: Vec<String> = (0..fonts.len()).map(resource_name).collect();
+    let logo = logo.map(|image| embed_image(&mut pdf, ids.bump(), image));
     let mut kids = Vec::new();
     for operations in pages {
         let (id, stream) = (ids.bump(), ids.bump());
         pdf.stream(stream, &deflate(&operations.finish())).filter(Filter::FlateDecode);
         let mut page = pdf.page(id);
         page.parent(tree).media_box(Rect::new(0.0, 0.0, PAGE_SIZE.0, PAGE_SIZE.1)).contents(stream);
-        page.resources().fonts().pairs(names.iter().map(|name| Name(name.as_bytes())).zip(fonts.iter().copied()));
+        let mut resources = page.resources();
+        resources.fonts().pairs(names.iter().map(|name| Name(name.as_bytes())).zip(fonts.iter().copied()));
+        if let Some(logo) = logo {
+            resources.x_objects().pair(LOGO_RESOURCE_NAME, logo);
+        }
         kids.push(id);
     }
     pdf.pages(tree).count(i32::try_from(kids.len()).unwrap_or(i32::MAX)).kids(kids);
     Ok(pdf.finish())
+}
+
+/// Writes an image object (§8.9.5).
+fn embed_image(pdf: &mut Pdf, id: Ref, image: &RgbImage) -> Ref {
+    let samples = deflate(&image.samples);
+    let mut object = pdf.image_xobject(id, &samples);
+    object.filter(Filter::FlateDecode);
+    object.width(image.width.into()).height(image.height.into()).bits_per_component(8);
+    object.color_space().device_rgb();
+    id
 }
 
 /// Writes the used glyphs as a composite font (§9.7), with the text that each stands for (§9.10.3).

@@ -103,6 +103,12 @@ pub(crate) fn find(cx: &Cx, name: &str) -> Result<api::Account, Problem> {
     found.pop().ok_or_else(|| Problem::new(404, format!("there is no account `{name}`")))
 }
 
+/// The balance of an account that the viewer may bill.
+pub(crate) fn find_billed(cx: &Cx, name: &str) -> Result<api::Account, Problem> {
+    control::resellers::require_seller_of(cx.view().tables(), cx.principal(), name)?;
+    find(cx, name)
+}
+
 pub(crate) fn currency(account: &api::Account) -> &str {
     account.currency.as_deref().unwrap_or_default()
 }
@@ -139,7 +145,7 @@ pub(crate) fn stats(cx: &Cx, account: &api::Account) -> Markup {
         }
         (ui::stat("Spent today", amount::markup(&account.spent_today, currency), daily, StatusColour::Neutral))
         // The portal does not invite the customer to use that credit.
-        @if account.unfunded && cx.principal().account.is_none() {
+        @if account.unfunded && cx.principal().account.as_ref() != Some(&account.name) {
             (ui::stat("Warning", html! { span.words { (UNFUNDED_WARNING) } }, "Post a payment, or set the balance to 0", StatusColour::Warn))
         }
         @if let Some(usage) = usage.filter(|usage| usage.share >= NEAR_LIMIT_SHARE && usage.text != UNFUNDED_WARNING) {

@@ -1,7 +1,7 @@
 //! One-off charges, credit notes, and cancelling or reissuing an invoice. Each has a form and a preview.
 
 use super::invoices::{document, invoicing};
-use super::{account, amount, customer_url, form_card, page_url};
+use super::{account, amount, form_card, page_url};
 use crate::change::ConfirmationPage;
 use crate::ui::Field;
 use crate::{Cx, Reply};
@@ -10,8 +10,8 @@ use documents::content::InvoiceContent;
 use invoicing::{Amendment, Invoice, OneOffCharge};
 use maud::html;
 
-pub(super) async fn charge_form(cx: Cx) -> Reply {
-    let account = account::find(&cx, cx.param("name"))?;
+pub(crate) async fn charge_form(cx: Cx) -> Reply {
+    let account = account::find_billed(&cx, cx.param("name"))?;
     let fields = html! {
         (Field::text(&cx, "description", "Description").required().hint("The text on the invoice."))
         (Field::text(&cx, "amount", &format!("Price in {}", account::currency(&account))).required()
@@ -31,7 +31,7 @@ fn already_posted() -> Problem {
     Problem::new(409, "this is already posted").hint("see the account's invoices and entries")
 }
 
-pub(super) async fn charge(cx: Cx) -> Reply {
+pub(crate) async fn charge(cx: Cx) -> Reply {
     let name = cx.param("name");
     let request = OneOffCharge {
         description: cx.required("description")?.to_owned(),
@@ -51,14 +51,14 @@ pub(super) async fn charge(cx: Cx) -> Reply {
         .button("Post charge")
         .confirm(&cx)?;
     invoicing(&cx).charge(name, &request, false).await?;
-    cx.redirect(customer_url(name), &format!("The charge {} is posted.", request.reference))
+    cx.redirect(page_url(&cx, "customers", name), &format!("The charge {} is posted.", request.reference))
 }
 
 fn reason_field(cx: &Cx) -> Field<'_> {
     Field::text(cx, "reason", "Reason").required().hint("The customer sees it on the credit note.")
 }
 
-pub(super) async fn credit_form(cx: Cx) -> Reply {
+pub(crate) async fn credit_form(cx: Cx) -> Reply {
     let invoice = invoicing(&cx).get(cx.param("number")).await?;
     let lines = invoice
         .lines
@@ -75,11 +75,11 @@ pub(super) async fn credit_form(cx: Cx) -> Reply {
     cx.page(format!("Credit {}", invoice.number), form_card(&cx, "Preview", fields))
 }
 
-pub(super) async fn cancel_form(cx: Cx) -> Reply {
+pub(crate) async fn cancel_form(cx: Cx) -> Reply {
     reason_form(&cx, "Cancel", "A credit note refunds all that is left of the invoice.").await
 }
 
-pub(super) async fn reissue_form(cx: Cx) -> Reply {
+pub(crate) async fn reissue_form(cx: Cx) -> Reply {
     let text = "A new invoice replaces this one, with the same charges and the accounts' current details and taxes.";
     reason_form(&cx, "Reissue", text).await
 }
@@ -90,13 +90,13 @@ async fn reason_form(cx: &Cx, verb: &str, explanation: &str) -> Reply {
     cx.page(format!("{verb} {}", invoice.number), body)
 }
 
-pub(super) async fn credit(cx: Cx) -> Reply {
+pub(crate) async fn credit(cx: Cx) -> Reply {
     let (amount, reference) = (cx.required("amount")?.to_owned(), cx.required("reference")?.to_owned());
     let line = cx.parsed("line")?;
     amend(cx, Amendment::Credit { amount, line, reference }).await
 }
 
-pub(super) async fn amend(cx: Cx, amendment: Amendment) -> Reply {
+pub(crate) async fn amend(cx: Cx, amendment: Amendment) -> Reply {
     let (number, reason) = (cx.param("number"), cx.required("reason")?);
     let drafts = invoicing(&cx).amend(number, &amendment, reason, true).await?;
     if !cx.is_confirmed() && drafts.documents.iter().all(|it| !it.number.is_empty()) {

@@ -78,37 +78,47 @@ pub(super) async fn give_own_deck(cx: Cx) -> Reply {
     cx.redirect(derive_url(&cx, deck), &format!("{name} now pays by the deck {deck}."))
 }
 
-pub(super) async fn form(cx: Cx) -> Reply {
+pub(crate) async fn form(cx: Cx) -> Reply {
     let (view, name) = (cx.view(), cx.param("deck"));
-    let deck = view.deck(name).ok_or_else(|| Problem::new(404, format!("there is no deck `{name}`")))?;
-    let vendors: BTreeSet<&str> = view.trunks().filter_map(|it| it.egress.as_ref()?.buy_deck.as_deref()).collect();
+    let deck = view.deck(name).filter(|deck| cx.principal().sees(deck.head.account.as_deref()));
+    let deck = deck.ok_or_else(|| Problem::new(404, format!("there is no deck `{name}`")))?;
+    let reseller = cx.principal().account.as_deref().and_then(|name| view.account(name));
+    let vendors: BTreeSet<&str> = match reseller {
+        Some(account) => account.sell_deck.iter().chain(&account.inbound_deck).map(|deck| &**deck).collect(),
+        None => view.trunks().filter_map(|it| it.egress.as_ref()?.buy_deck.as_deref()).collect(),
+    };
+    // A reseller's outbound and inbound prices are not alternatives.
+    let is_default = |vendor: &str| reseller.is_none_or(|account| account.sell_deck.as_deref() == Some(vendor));
     if let Some(base) = &deck.head.base {
         cx.skip_audit();
         return cx.redirect(derive_url(&cx, base), &format!("The deck {name} holds exceptions, so derive its base."));
     }
     let title = format!("Derive {name}");
     if vendors.is_empty() {
-        return cx.page(
-            title,
-            ui::empty("No vendor's prices yet", "Give a carrier's trunk a buy deck, and import its rate sheet."),
-        );
+        let hint = match reseller {
+            Some(_) => "Ask your provider for its prices.",
+            None => "Give a carrier's trunk a buy deck, and import its rate sheet.",
+        };
+        return cx.page(title, ui::empty("No vendor's prices yet", hint));
     }
     let (chosen, customers) = (cx.values("vendors"), DeckUsage::of(view.tables()).customers(name));
     let nth = [("1", "The cheapest vendor"), ("2", "The second cheapest"), ("3", "The third cheapest")];
     let fields = html! {
-        (ui::fieldset("Vendors' decks", html! {
+        (ui::fieldset(if reseller.is_some() { "Prices that you pay" } else { "Vendors' decks" }, html! {
             div.choices {
                 @for vendor in vendors.into_iter().filter(|vendor| *vendor != name) {
                     label {
                         input type="checkbox" name="vendors" value=(vendor)
-                            checked[cx.form.is_empty() || chosen.contains(&vendor)]; (vendor)
+                            checked[(cx.form.is_empty() && is_default(vendor)) || chosen.contains(&vendor)]; (vendor)
                     }
                 }
             }
         }))
         (ui::fieldset("Price", html! {
-            (Field::select(&cx, "nth", "Base each price on", nth)
-                .hint("The second cheapest keeps a margin when the first fails."))
+            @if reseller.is_none() {
+                (Field::select(&cx, "nth", "Base each price on", nth)
+                    .hint("The second cheapest keeps a margin when the first fails."))
+            }
             (Field::text(&cx, "markup", "Markup in percent").value("20"))
             (Field::text(&cx, "add", &format!("Plus {} per minute", deck.head.currency)).placeholder("0.002"))
             (Field::text(&cx, "increment", "Billing increment").placeholder("60/1")
@@ -128,7 +138,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
     cx.page(title, body)
 }
 
-pub(super) async fn derive(cx: Cx) -> Reply {
+pub(crate) async fn derive(cx: Cx) -> Reply {
     let name = cx.param("deck");
     let request = DeriveDeck {
         vendors: cx.values("vendors").into_iter().map(str::to_owned).collect(),
@@ -163,6 +173,9 @@ pub(super) async fn derive(cx: Cx) -> Reply {
     let derived =
         control::changes::decks::derive(cx.control(), cx.tables(), cx.principal(), name.to_owned(), request).await?;
     cx.audit(format!("Derive {name}: revision {}", derived.revision));
+    if cx.principal().account.is_some() {
+        return cx.redirect(notice_url, &format!("Derived {name}. Send this notice to its customers."));
+    }
     cx.redirect(
         notice_url,
         &format!("Derived {name} as revision {}. Send this notice to its customers.", derived.revision),

@@ -9,7 +9,7 @@ use maud::html;
 
 pub(crate) async fn invoice(cx: Cx, format: InvoiceFileFormat) -> Reply {
     let invoice = invoicing(&cx).get(cx.param("number")).await?;
-    download(&cx, invoice_files::render(cx.principal(), invoice, format).await?)
+    download(&cx, invoice_files::render(cx.tables(), cx.principal(), invoice, format).await?)
 }
 
 pub(super) async fn journal(cx: Cx) -> Reply {

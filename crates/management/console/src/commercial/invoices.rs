@@ -1,12 +1,13 @@
 //! Invoices and credit notes, and closing a month.
 
-use super::{amount, customer_url, form_card, page_url};
+use super::{amount, form_card, page_url};
 use crate::change::ConfirmationPage;
 use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, EarlyReturn, Reply};
 use api::{ClosePeriod, ClosedAccount, Problem, Scope};
 use control::invoices::Invoicing;
+use control::resellers::manages_account;
 use documents::content::{InvoiceContent, InvoiceTable, Party};
 use invoicing::{Invoice, InvoiceStatus, Settlement};
 use jiff::ToSpan as _;
@@ -52,10 +53,14 @@ pub(crate) async fn of_account(cx: &Cx, account: Option<&str>) -> Result<Markup,
     let status: Option<InvoiceStatus> = serde_json::from_value(cx.value("status").into()).ok();
     let invoices = invoicing(cx).list(account.map(str::to_owned), status, cx.value("after"), most).await?;
     let more = invoices.get(most - 1).map(|last| last.number.to_string());
-    let rows = invoices.iter().map(|invoice| {
+    // A reseller's list of all invoices has those that it has issued.
+    let is_listed = |invoice: &&Invoice| account.is_some() || cx.principal().account.as_ref() != Some(&invoice.account);
+    let rows = invoices.iter().filter(is_listed).map(|invoice| {
         let badge = invoice.settlement.as_ref().map(|it| status_badge(it.status));
         let mut cells = vec![Cell::mono(&invoice.number).link(page_url(cx, "invoices", &invoice.number))];
-        cells.extend(account.is_none().then(|| Cell::text(&invoice.account).link(customer_url(&invoice.account))));
+        cells.extend(
+            account.is_none().then(|| Cell::text(&invoice.account).link(page_url(cx, "customers", &invoice.account))),
+        );
         cells.extend([
             Cell::text(format!("{} to {}", invoice.from, invoice.through)),
             Cell::text(&invoice.date),
@@ -171,8 +176,8 @@ pub(crate) async fn show(cx: Cx) -> Reply {
         (ui::primary_link(format!("{here}/pdf"), "Download PDF"))
     };
     let corrections = html! {
-        @if cx.may(Scope::Accounts) {
-            (button("mail", "Mail"))
+        @if cx.may(Scope::Accounts) { (button("mail", "Mail")) }
+        @if cx.may(Scope::Accounts) || manages_account(cx.view().tables(), cx.principal(), &invoice.account) {
             @if !matches!(settlement.status, InvoiceStatus::Cancelled | InvoiceStatus::Credited) {
                 (button("credit", "Credit"))
                 (button("cancel", "Cancel"))
@@ -256,14 +261,17 @@ pub(crate) async fn calls(cx: Cx) -> Reply {
     cx.download(&format!("{number}-calls.csv"), "text/csv; charset=utf-8", axum::body::Body::from_stream(chunks))
 }
 
-pub(super) async fn close_form(cx: Cx) -> Reply {
+pub(crate) async fn close_form(cx: Cx) -> Reply {
     let view = cx.view();
-    let invoiced =
-        view.tables().accounts().values().filter(|it| it.invoice.as_ref().is_some_and(|it| it.seller.is_some()));
+    let reseller = cx.principal().account.as_deref();
+    let customers = view.tables().accounts().values().filter(|account| account.parent.as_deref() == reseller);
+    let invoiced = customers.filter(|it| it.invoice.as_ref().is_some_and(|it| it.seller.is_some()));
     let accounts: Vec<_> = invoiced.map(|account| (&*account.name, &*account.name)).collect();
     if accounts.is_empty() {
-        let hint =
-            html! { a href="/setup/company" { "Enter your company" } ", and set “Invoiced by” for each customer." };
+        let hint = html! {
+            @if reseller.is_some() { "Add a customer first." }
+            @else { a href="/setup/company" { "Enter your company" } ", and set “Invoiced by” for each customer." }
+        };
         return cx.page("Close a month", ui::empty("No customer is invoiced", hint));
     }
     let fields = html! {
@@ -286,7 +294,7 @@ fn failures(accounts: &[ClosedAccount]) -> Vec<String> {
     accounts.iter().filter_map(|it| Some(format!("{}: {}", it.account, it.error.as_ref()?))).collect()
 }
 
-pub(super) async fn close(cx: Cx) -> Reply {
+pub(crate) async fn close(cx: Cx) -> Reply {
     let (period, account) = (cx.required("period")?.to_owned(), cx.value("account").map(str::to_owned));
     let request = ClosePeriod { period, account, dry_run: true };
     let api::ClosedPeriod { accounts, uninvoiced, warnings } = invoicing(&cx).close(&request).await?;
@@ -337,5 +345,6 @@ pub(super) async fn close(cx: Cx) -> Reply {
     let (issued, failed) = (with_result(&closed, "issued").count(), with_result(&closed, "failed").count());
     let failed =
         if failed == 0 { String::new() } else { format!(" Failed: {failed}; close the month again to see why.") };
-    cx.redirect("/invoices", &format!("Closed {}. Invoices issued: {issued}.{failed}", request.period))
+    let list = if cx.principal().account.is_some() { "/portal/billing" } else { "/invoices" };
+    cx.redirect(list, &format!("Closed {}. Invoices issued: {issued}.{failed}", request.period))
 }

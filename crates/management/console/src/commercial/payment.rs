@@ -1,7 +1,7 @@
 //! Posts a payment from a customer or to a vendor. The ledger posts each reference once, so a repeat is harmless.
 
 use super::account::{self, currency};
-use super::{amount, customer_url, form_card};
+use super::{amount, form_card, page_url};
 use crate::change::ConfirmationPage;
 use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply};
@@ -18,11 +18,12 @@ struct PaymentTarget {
 }
 
 fn target(cx: &Cx) -> Result<PaymentTarget, Problem> {
-    let account = account::find(cx, cx.param("name"))?;
+    let account = account::find_billed(cx, cx.param("name"))?;
     let name = &account.name;
     let (book, balance, title) = match cx.value("vendor") {
         None => (name.clone(), account.balance.clone(), format!("Payment from {name}")),
         Some(_) => {
+            cx.principal().require_staff("a payment to a vendor")?;
             let balance = account.vendor.as_ref().map_or("0", |vendor| &vendor.balance);
             (ledger::vendor::book_name(name).to_string(), balance.to_owned(), format!("Payment to {name}"))
         }
@@ -30,7 +31,7 @@ fn target(cx: &Cx) -> Result<PaymentTarget, Problem> {
     Ok(PaymentTarget { account, book, balance, title })
 }
 
-pub(super) async fn form(cx: Cx) -> Reply {
+pub(crate) async fn form(cx: Cx) -> Reply {
     let PaymentTarget { account, balance, title, .. } = target(&cx)?;
     let fields = html! {
         @if let Some(vendor) = cx.value("vendor") { (ui::hidden("vendor", vendor)) }
@@ -49,7 +50,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
     cx.page(title, body)
 }
 
-pub(super) async fn post(cx: Cx) -> Reply {
+pub(crate) async fn post(cx: Cx) -> Reply {
     let PaymentTarget { account, book, balance, title } = target(&cx)?;
     let (currency, reference) = (currency(&account), cx.required("reference")?);
     let (written, correction) = (cx.required("amount")?, cx.value("correction"));
@@ -83,5 +84,5 @@ pub(super) async fn post(cx: Cx) -> Reply {
     cx.audit(format!("{title}: the {kind} {reference} of {written} {currency} {outcome}"));
     let notice = format!("The {kind} {reference} {outcome}. The balance is {}.", amount::text(&paid.balance, currency));
     let warning = paid.warning.map(|warning| format!(" {warning}.")).unwrap_or_default();
-    cx.redirect(customer_url(&account.name), &format!("{notice}{warning}"))
+    cx.redirect(page_url(&cx, "customers", &account.name), &format!("{notice}{warning}"))
 }

@@ -36,7 +36,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
 }
 
 /// `channels: 15 per channel and month, 16 from 2027-03-01`. `today` is such a date.
-fn describe_fee(fee: &Fee, today: &str) -> String {
+pub(crate) fn describe_fee(fee: &Fee, today: &str) -> String {
     let mut changes: Vec<_> = fee.price_changes.iter().collect();
     changes.sort_by_key(|change| &change.from);
     let (past, future) = changes.split_at(changes.partition_point(|change| *change.from <= *today));

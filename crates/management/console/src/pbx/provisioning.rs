@@ -54,7 +54,9 @@ pub(super) async fn create(cx: Cx) -> Reply {
         ConfirmationPage::new(format!("Create setup links for {name}")).effect(ui::notice(StatusColour::Warn, effect));
     let by = review.button("Create links").without_comment().confirm(&cx)?;
     let own = cx.headers.get("origin").and_then(|origin| origin.to_str().ok()).unwrap_or_default();
-    let origin = portal_url(cx.tables(), cx.app.options.portal_url.as_deref()).unwrap_or_else(|| own.to_owned());
+    let account = cx.view().user(&name).and_then(|user| user.account.clone());
+    let origin = portal_url(cx.tables(), cx.app.options.portal_url.as_deref(), account.as_deref())
+        .unwrap_or_else(|| own.to_owned());
     let created =
         provisioning::create_links((cx.tables(), cx.control()), (cx.audience(), by), (&name, Some(device)), &origin)
             .await?;

@@ -260,7 +260,10 @@ pub(super) async fn show(cx: Cx) -> Reply {
         @if traced.is_some() { (ui::link_button(format!("{}/pcap", page_url(&cx, "calls", id)), "Download pcap")) }
     };
     let trace = match traced {
-        Some(call) => ladder::draw(call, control::permissions::self_service::provider_name(cx.view().tables())),
+        Some(call) => ladder::draw(
+            call,
+            control::permissions::self_service::provider_name(cx.view().tables(), cx.principal().account.as_deref()),
+        ),
         None => ui::empty("No SIP trace", "Traces are kept for a limited time."),
     };
     // The phones of a ring group, and the parties before and after a transfer.

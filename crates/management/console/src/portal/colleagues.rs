@@ -25,7 +25,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     });
     let [second_factor, last] = ["Second factor", "Last sign-in"].map(|title| Column::text(title).wide_only());
     let columns = [Column::text("Name"), Column::text("State"), second_factor, last, Column::actions()];
-    let name = match mail_origin(cx.tables(), cx.app.options.portal_url.as_deref()) {
+    let name = match mail_origin(cx.tables(), cx.app.options.portal_url.as_deref(), user.account.as_deref()) {
         Some(_) => Field::text(&cx, "name", "Mail address").placeholder("anna@example.com"),
         None => Field::text(&cx, "name", "Name").placeholder("anna"),
     };

@@ -101,6 +101,8 @@ pub(super) struct FormLayout<'f> {
     pub(super) has_account: bool,
     /// What the user may do, if it is a customer.
     pub(super) rights: Option<SelfService>,
+    /// What it may set instead, if it is the row's reseller.
+    pub(super) reseller_columns: Option<super::ColumnFilter>,
 }
 
 impl<'f> FormLayout<'f> {
@@ -118,7 +120,11 @@ impl<'f> FormLayout<'f> {
         // A list is changed as a whole.
         let changed = path.split('[').next().unwrap_or(path);
         let mut inner = column.nested().into_iter().flat_map(|section| &section.columns);
-        CustomerRight::of_column(self.kind, changed).any(|right| rights.grants(right))
+        let may_set = match self.reseller_columns {
+            Some(may_set) => may_set(self.kind, changed),
+            None => CustomerRight::of_column(self.kind, changed).any(|right| rights.grants(right)),
+        };
+        may_set
             || inner.any(|inner| self.is_granted(rights, inner, &format!("{path}.{}", inner.key)))
             || (self.is_new && matches!(path, "name" | "password"))
     }
@@ -159,7 +165,14 @@ mod tests {
 
     #[test]
     fn trunk_form_shows_only_the_password_of_its_role_first() {
-        let layout = FormLayout { kind: Kind::Trunk, only: None, is_new: false, has_account: false, rights: None };
+        let layout = FormLayout {
+            kind: Kind::Trunk,
+            only: None,
+            is_new: false,
+            has_account: false,
+            rights: None,
+            reseller_columns: None,
+        };
         let passwords = |row: Value| {
             let usual = layout.usual(&row);
             assert_eq!(usual.len(), primary_columns(Kind::Trunk, &row).unwrap().split(' ').count(), "all exist");
@@ -180,6 +193,7 @@ mod tests {
             is_new: false,
             has_account: true,
             rights: Some(SelfService::default()),
+            reseller_columns: None,
         };
         let has = |path: &str| layout.has(Kind::Trunk.section().column(path).unwrap(), path);
         assert!(["ingress", "ingress.from", "ingress.password"].into_iter().all(has));

@@ -166,7 +166,14 @@ mod tests {
     use serde_json::json;
 
     fn read(kind: Kind, original: &Value, form: &[(&'static str, &'static str)]) -> Result<Value, Problem> {
-        let layout = FormLayout { kind, only: None, is_new: original.is_null(), has_account: false, rights: None };
+        let layout = FormLayout {
+            kind,
+            only: None,
+            is_new: original.is_null(),
+            has_account: false,
+            rights: None,
+            reseller_columns: None,
+        };
         FormReader { country: None, layout, posted: form.iter().copied().collect() }
             .changes(kind.section(), original, "")
             .map(Value::Object)

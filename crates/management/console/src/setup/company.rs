@@ -79,7 +79,7 @@ pub(super) async fn save(cx: Cx) -> Reply {
         },
     });
     let mut change = Change::new("Add your company").create(Kind::Account, None, row);
-    if view.tables().brands().is_empty() {
+    if view.tables().brand_owned_by(None).is_none() {
         change = change.create(Kind::Brand, None, json!({ "name": "portal", "title": cx.required("invoice.name")? }));
     }
     Problem::unless_none(percent.err().into_iter().chain(change.view_after(&cx).err()))?;

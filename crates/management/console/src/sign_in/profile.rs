@@ -84,7 +84,7 @@ async fn totp_form(cx: Cx) -> Reply {
     let secret = posted.map_or_else(credentials::new_totp_secret, |(_, secret)| secret.clone());
     let view = cx.view();
     let issuer = if login.account.is_some() {
-        control::permissions::self_service::provider_name(view.tables())
+        control::permissions::self_service::provider_name(view.tables(), login.account.as_deref())
     } else {
         "Tandem"
     };

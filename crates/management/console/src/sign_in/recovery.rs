@@ -14,7 +14,9 @@ use std::time::{Duration, Instant};
 /// The start of the mailed link.
 pub(super) fn origin(cx: &Cx) -> Result<String, Problem> {
     let unavailable = || Problem::new(404, "passwords cannot be reset by mail").hint("ask your provider");
-    mail_origin(cx.tables(), cx.app.options.portal_url.as_deref()).ok_or_else(unavailable)
+    let reseller_url = crate::brand::find_by_host(cx).and_then(|brand| brand.portal_url.clone());
+    let portal = reseller_url.as_deref().or(cx.app.options.portal_url.as_deref());
+    mail_origin(cx.tables(), portal, None).ok_or_else(unavailable)
 }
 
 pub(super) async fn request_form(cx: Cx) -> Reply {
@@ -27,7 +29,8 @@ pub(super) async fn request_form(cx: Cx) -> Reply {
 pub(super) async fn request(cx: Cx) -> Reply {
     let name =
         cx.required("name")?.chars().take(access::tokens::MAX_TOKEN_NAME_BYTES + 1).collect::<String>().to_lowercase();
-    let (origin, auditor, now) = (origin(&cx)?, cx.auditor_as(""), Instant::now());
+    origin(&cx)?;
+    let (portal, auditor, now) = (cx.app.options.portal_url.clone(), cx.auditor_as(""), Instant::now());
     let mut throttle = cx.app.reset_throttle.lock();
     if !throttle.wait(&name, cx.peer.address, now).is_zero() {
         return Err(Problem::new(429, "there were too many requests").hint("try again in a minute").into());
@@ -35,7 +38,7 @@ pub(super) async fn request(cx: Cx) -> Reply {
     throttle.count_failure(&name, cx.peer.address, now);
     // The response does not wait, because its delay would show whether the login exists.
     tokio::spawn(async move {
-        if let Err(problem) = offer_recovery(&auditor, &name, &origin).await {
+        if let Err(problem) = offer_recovery(&auditor, &name, portal.as_deref()).await {
             tracing::warn!(login = name, error = problem.error, "console: failed to mail a link for a new password");
         }
     });

@@ -1,6 +1,7 @@
 //! Posts payments to the ledger, at most once per balance and reference.
 
 use crate::billing::accounts::{payment, unknown};
+use crate::resellers::{require_seller_of, sees_account};
 use api::{Paid, Pay, Principal, Problem, now};
 use ledger::{ChangeOutcome, Payment, shown, vendor};
 use raft_store::Handle;
@@ -25,6 +26,10 @@ pub fn currency(tables: &Handle, name: &str, book: &str) -> Result<Option<Curren
 /// # Errors
 /// 404 for an unknown account, 422 for an invalid amount or reference, 409 if the reference has another amount.
 pub async fn post(tables: &Handle, name: &str, book: &str, principal: &Principal, asked: Pay) -> Result<Paid, Problem> {
+    require_seller_of(tables.view().tables(), principal, name)?;
+    if book != name {
+        principal.require_staff("a payment to a vendor")?;
+    }
     let currency = currency(tables, name, book)?;
     let is_correction = !asked.correction.trim().is_empty();
     if currency.is_none() && !is_correction {
@@ -45,7 +50,7 @@ pub async fn post(tables: &Handle, name: &str, book: &str, principal: &Principal
         request: 0,
     };
     wanted.check().map_err(|error| wrong("reference", error))?;
-    let warning = if book == name { foreign_invoice(tables, name, &wanted.reference).await? } else { None };
+    let warning = if book == name { foreign_invoice(tables, principal, name, &wanted.reference).await? } else { None };
     if book != name && tables.books().book(book).is_none() {
         // The ledger accepts a payment only for an account or an existing balance.
         tables.money(vec![ledger::credit::BalanceOperation::Open { account: book.into() }]).await?;
@@ -69,15 +74,26 @@ pub async fn post(tables: &Handle, name: &str, book: &str, principal: &Principal
         }
     };
     let balance = tables.books().book(book).map_or_else(Default::default, ledger::credit::AccountBook::balance);
-    Ok(Paid { payment: payment(&booked, currency), known, balance: shown(balance, currency), warning })
+    let mut payment = payment(&booked, currency);
+    if principal.account.is_some() {
+        // The provider's staff may have posted it first.
+        payment.author = api::Author::default();
+    }
+    Ok(Paid { payment, known, balance: shown(balance, currency), warning })
 }
 
 /// A warning if a payment's reference names the invoice of another account.
-async fn foreign_invoice(tables: &Handle, account: &str, reference: &str) -> Result<Option<String>, Problem> {
+async fn foreign_invoice(
+    tables: &Handle,
+    principal: &Principal,
+    account: &str,
+    reference: &str,
+) -> Result<Option<String>, Problem> {
     for word in reference.split([' ', '/', ',', ';', ':', '#']) {
         if word.contains('-')
             && let Some(record) = tables.billing_record(word).await?
             && *record.account != *account
+            && sees_account(tables.view().tables(), principal, &record.account)
         {
             return Ok(Some(format!(
                 "{word} is an invoice of {}, not of {account}; check the account",

@@ -9,6 +9,7 @@ use crate::changes::essential_calls::{
 };
 use crate::changes::fee_advice::FeeChanges;
 use crate::changes::forecast::{self, DeckChangeForecast, MAX_QUICK_FORECAST_RATE_LOOKUPS};
+use crate::changes::resale_advice::ResaleChange;
 use api::Problem;
 use ledger::PaymentError;
 use primitives::clock::Wall;
@@ -225,10 +226,14 @@ impl<'v> TablesDiff<'v> {
 
     /// A customer must not learn of costs or other accounts, so it is warned only about its fees, and where its calls
     /// go. Blocks.
-    fn advice_for(&self, handle: &Handle, audience: &Audience) -> ChangeAdvice {
+    pub(crate) fn advice_for(&self, handle: &Handle, audience: &Audience) -> ChangeAdvice {
         let Audience::Customer(account) = audience else { return self.advice(handle, None, None) };
         let fees = FeeChanges::between(self.before.tables(), self.after, &self.rows, &handle.ledger());
         let mut warnings = fees.describe_for_customer(account);
+        if let Some(reseller) = self.after.accounts().get(account).filter(|row| row.may_resell()) {
+            let change = ResaleChange { before: self.before.tables(), after: self.after, reseller, rows: &self.rows };
+            warnings.extend(change.list_warnings(&self.repriced));
+        }
         for row in self.rows.rows().filter(|row| row.account() == Some(account)) {
             if let Row::Trunk(trunk) = row
                 && let Some(was) = self.before.trunk(&trunk.name)

@@ -9,6 +9,7 @@ use crate::ControlPlane;
 use crate::changes::advice::TablesDiff;
 use crate::imports::failure;
 use crate::memory::{self, JobKind};
+use crate::resellers::is_reseller;
 use api::{Principal, Problem, SheetFormat, show_time};
 use primitives::clock::{DAY_MS, Wall};
 use raft_store::{Handle, give_way};
@@ -56,9 +57,13 @@ pub(crate) async fn run<T: Send + 'static>(
     job.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?
 }
 
+fn audience_of(principal: &Principal) -> Audience {
+    principal.account.as_deref().map_or(Audience::Provider, |name| Audience::Customer(name.into()))
+}
+
 /// The deck called `name`. For an account's token, only the account's sell decks exist.
 fn visible(tables: &Tables, principal: &Principal, name: &str) -> Result<Arc<DeckRows>, Problem> {
-    let audience = principal.account.as_deref().map_or(Audience::Provider, |name| Audience::Customer(name.into()));
+    let audience = audience_of(principal);
     let sees = |deck: &&Arc<DeckRows>| audience.sees(tables, &Row::Deck(deck.head.clone()));
     tables.decks().get(name).filter(sees).cloned().ok_or_else(|| {
         let known: Vec<&str> = tables.decks().values().filter(sees).map(|deck| &*deck.head.name).collect();
@@ -81,7 +86,8 @@ pub(crate) fn kept_since(control: &dyn ControlPlane) -> Wall {
     Wall(of_cdrs.min(api::now().0.saturating_sub(u64::from(ENDED_RATE_RETENTION_DAYS) * DAY_MS)))
 }
 
-/// Derives the deck `name` from vendors' decks and commits it as one revision, unless this is a dry run.
+/// Derives the deck `name` from vendors' decks and commits it as one revision, unless this is a dry run. A reseller
+/// derives its own decks from those that it pays by.
 ///
 /// # Errors
 /// 404 for an unknown deck, 422 for invalid settings, 409 if the decks change meanwhile. Nothing has changed then.
@@ -92,9 +98,12 @@ pub async fn derive(
     name: String,
     request: api::DeriveDeck,
 ) -> Result<api::DerivedDeck, Problem> {
-    principal.require_staff("deriving a deck")?;
     let view = tables.view();
     let (deck, revision) = (visible(view.tables(), principal, &name)?, view.revision);
+    if !is_reseller(view.tables(), principal) || !principal.sees(deck.head.account.as_deref()) {
+        principal.require_staff("deriving this deck")?;
+    }
+    let audience = audience_of(principal);
     for vendor in &request.vendors {
         visible(view.tables(), principal, vendor).map_err(|problem| problem.field("vendors"))?;
     }
@@ -113,7 +122,7 @@ pub async fn derive(
         if !has_names {
             rates.iter_mut().for_each(|rate| rate.destination = DestinationName::NONE);
         }
-        let answer = preview(&handle, &view, &deck, &rates, now)?;
+        let answer = preview(&handle, &view, &audience, &deck, &rates, now)?;
         let omitted_prefixes = omitted.iter().take(MAX_PREVIEWED_RATE_CHANGES).map(ToString::to_string).collect();
         let (notice_ends, omitted) = (show_time(recipe.notice_end(now)), omitted.len() as u64);
         Ok((rates, api::DerivedDeck { notice_ends, omitted, omitted_prefixes, ..answer }))
@@ -171,6 +180,7 @@ pub async fn copy(
 fn preview(
     handle: &Handle,
     view: &View,
+    audience: &Audience,
     deck: &DeckRows,
     rates: &[Price],
     now: Wall,
@@ -183,7 +193,7 @@ fn preview(
         changed: **derived != *deck,
         rates: rates.iter().filter(|rate| rate.to.is_none_or(|to| to > now)).count() as u64,
         notice: rate_notice(&after, derived, now, MAX_PREVIEWED_RATE_CHANGES)?,
-        warnings: TablesDiff::between(view, &after).advice(handle, None, None).warnings,
+        warnings: TablesDiff::between(view, &after).advice_for(handle, audience).warnings,
         ..api::DerivedDeck::default()
     })
 }

@@ -35,6 +35,9 @@ impl FeeChanges {
     pub(super) fn between(before: &Tables, after: &Tables, rows: &Document, ledger: &Ledger) -> Self {
         let mut names: BTreeSet<&Name> = rows.rows().filter_map(Row::account).collect();
         before.accounts().differences(after.accounts(), |name, _, _| _ = names.insert(name));
+        let resellers: Vec<&Name> =
+            names.iter().filter_map(|name| after.parent_of(name).or_else(|| before.parent_of(name))).collect();
+        names.extend(resellers);
         let (now, mut days) = (api::now(), BTreeMap::new());
         let mut accounts = Vec::new();
         for account in names.into_iter().filter_map(|name| after.accounts().get(name)) {

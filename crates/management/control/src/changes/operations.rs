@@ -60,7 +60,7 @@ pub async fn suspend(
         // A node that lacks the revision could still admit a call after its calls were listed.
         let _ = tokio::time::timeout(SUSPENSION_PROPAGATION_TIMEOUT, spread(plane, operation.revision)).await;
         let calls = api::Hangup { account: Some(account.to_owned()), ..api::Hangup::default() };
-        operation.hangup = Some(hangup::end(plane, &calls).await?);
+        operation.hangup = Some(hangup::end(tables, plane, &calls).await?);
     }
     Ok(operation)
 }

@@ -1,10 +1,14 @@
 //! What the API and the console add to a client's edits of rows.
 
-use schema::resource::{EditAction, RowEdit, RowEdits};
+use schema::resource::{Audience, EditAction, RowEdit, RowEdits};
 use schema::{FraudAction, Kind, VersionGate};
 
 /// Gives new rows the defaults that are safer than those of a TOML file, whose meaning must not change.
 pub fn add_defaults(edits: &mut RowEdits, tables: &raft_store::Handle) {
+    // A reseller's new customers get theirs with the reseller's terms.
+    if matches!(edits.audience, Audience::Customer(_)) {
+        return;
+    }
     edits.edits.iter_mut().for_each(start_prepaid_at_zero);
     if !VersionGate::from(&tables.cluster()).has("fraud") {
         edits.edits.iter_mut().for_each(block_fraud_by_default);

@@ -31,7 +31,7 @@ fn objections(billing: &AccountSnapshot<'_>, draft: &Invoice, period: Period) ->
 }
 
 impl Invoicing {
-    /// Closes a period for one account or all. An account that fails does not stop the others.
+    /// Closes a period for one account, or for all that the principal bills. An account that fails does not stop the others.
     ///
     /// # Errors
     /// The period is invalid, or the named account cannot be closed.
@@ -40,8 +40,15 @@ impl Invoicing {
         self.store()?;
         let mode = if request.dry_run { PeriodClosingMode::Preview } else { PeriodClosingMode::Issue };
         match &request.account {
-            Some(account) => self.close_one(account, period, None, mode).await,
-            None => Ok(self.close_many(&self.payers(), period, mode).await),
+            Some(account) => {
+                self.require_seller_of(account)?;
+                self.close_one(account, period, None, mode).await
+            }
+            None => {
+                let mut names = self.payers();
+                names.retain(|name| self.is_direct_customer(name));
+                Ok(self.close_many(&names, period, mode).await)
+            }
         }
     }
 
@@ -63,12 +70,16 @@ impl Invoicing {
         match self.survey(names, period).await {
             Ok((shared, sums, unowned)) => {
                 let mut closed = shared.close_each(names, period, sums, mode).await;
-                closed.uninvoiced.extend(Uninvoiced::unpriced("", unowned, period));
+                if self.principal.account.is_none() {
+                    closed.uninvoiced.extend(Uninvoiced::unpriced("", unowned, period));
+                }
                 closed
             }
             Err(problem) => {
                 let mut closed = self.close_each(names, period, BTreeMap::new(), mode).await;
-                closed.warnings.push(format!("calls without an account were not counted: {}", problem.error));
+                if self.principal.account.is_none() {
+                    closed.warnings.push(format!("calls without an account were not counted: {}", problem.error));
+                }
                 closed
             }
         }
@@ -198,7 +209,7 @@ impl Invoicing {
     }
 
     /// A row for a deleted account, with the currency and time zone of its last invoice, or else of its calls and UTC.
-    async fn stand_in(&self, name: &str, period: Period) -> Result<Arc<Account>, Problem> {
+    pub(super) async fn stand_in(&self, name: &str, period: Period) -> Result<Arc<Account>, Problem> {
         let [since, until] = [period.first, Day(period.last.0 + 1)].map(|day| Calendar::of(None).start(day));
         let (only, by) = (vec![(Dimension::Payer, name.to_owned())], vec![Dimension::Currency]);
         let (store, query) = (self.store()?, TotalsQuery { since, until, only, by, ..TotalsQuery::default() });

@@ -10,6 +10,7 @@ impl Invoicing {
     /// # Errors
     /// 404 for an unknown account, 422 for an invalid request, 409 if its reference belongs to something else.
     pub async fn charge(&self, account: &str, request: &OneOffCharge, dry_run: bool) -> Result<Charged, Problem> {
+        self.require_seller_of(account)?;
         for _ in 0..MAX_BILLING_ATTEMPTS {
             let (request, token) = (request.clone(), self.principal.token.clone());
             let job = move |billing: &AccountSnapshot<'_>| {
@@ -38,6 +39,7 @@ impl Invoicing {
         dry_run: bool,
     ) -> Result<AmendedInvoice, Problem> {
         let (account, mut result) = (self.record(number).await?.account, AmendedInvoice::default());
+        self.require_seller_of(&account)?;
         // The round after the last commit finds nothing to do, and returns the documents with their numbers.
         for _ in 0..=MAX_BILLING_ATTEMPTS {
             let [number, reason, token] = [number, reason, &self.principal.token].map(str::to_owned);

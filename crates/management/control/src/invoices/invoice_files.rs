@@ -4,6 +4,7 @@ pub use documents::InvoiceFileFormat;
 
 use crate::changes::decks::{self, Download};
 use api::{Principal, Problem};
+use documents::Logo;
 use documents::journal::{self, JournalRow, JournalVoucher};
 use invoicing::{Invoice, ParsePeriodError, Period};
 use ledger::credit::{Calendar, Day};
@@ -16,10 +17,25 @@ use routing::View;
 ///
 /// # Errors
 /// 409 if the format cannot represent the invoice or a font is missing, 503 if the node is busy.
-pub async fn render(principal: &Principal, invoice: Invoice, format: InvoiceFileFormat) -> Result<Download, Problem> {
+pub async fn render(
+    tables: &Handle,
+    principal: &Principal,
+    invoice: Invoice,
+    format: InvoiceFileFormat,
+) -> Result<Download, Problem> {
+    let logo = find_logo(tables, &invoice.account);
     let file_name = Some(file_name(&invoice, format));
-    let job = move || format.render(&invoice).map_err(|error| Problem::new(409, error.to_string()));
+    let job =
+        move || format.render_with_logo(&invoice, logo.as_ref()).map_err(|error| Problem::new(409, error.to_string()));
     Ok(Download { media_type: format.media_type(), file_name, bytes: decks::run(principal, job).await? })
+}
+
+/// The logo on the invoices to an account: the current one of its reseller.
+pub(crate) fn find_logo(tables: &Handle, account: &str) -> Option<Logo> {
+    let view = tables.view();
+    let reseller = tables.ledger().reseller_of(view.tables(), account)?.clone();
+    let (media_type, bytes) = view.tables().brand_owned_by(Some(&reseller))?.logo_file()?;
+    Some(Logo { media_type, bytes })
 }
 
 /// Why a draft would have no XML once it is issued.
@@ -41,9 +57,17 @@ pub async fn journal(tables: &Handle, principal: &Principal, period: &str) -> Re
     principal.require_staff("the journal")?;
     let period: Period =
         period.parse().map_err(|error: ParsePeriodError| Problem::parameter("period", error.to_string()))?;
-    let add = move |all: &mut Vec<_>, record: BillingRecord| all.push(invoice_rows(&record, period));
+    // What resellers bill and receive belongs in their own books.
+    let view = tables.view();
+    let resold = tables.ledger().list_resold_accounts(view.tables());
+    let mut payments = tables.payments(None, usize::MAX).await?;
+    payments.retain(|payment| !resold.contains_key(&payment.account));
+    let add = move |all: &mut Vec<_>, record: BillingRecord| {
+        if !resold.contains_key(&record.account) {
+            all.push(invoice_rows(&record, period));
+        }
+    };
     let invoices = tables.fold_billing_records(None, add).await?;
-    let (payments, view) = (tables.payments(None, usize::MAX).await?, tables.view());
     let write = move || {
         let mut rows = Vec::new();
         for some in invoices.into_iter().chain(payments.iter().map(|payment| payment_rows(&view, payment, period))) {

@@ -1,6 +1,7 @@
 //! Lists invoices with their present status.
 
 use super::{Invoicing, problem, without_lines};
+use crate::resellers::{is_reseller, resolve_account_filter};
 use api::Problem;
 use invoicing::{BillingHistory, Invoice, InvoiceStatus, Settlement};
 use ledger::BillingRecord;
@@ -9,6 +10,7 @@ use std::collections::BTreeMap;
 
 impl Invoicing {
     /// Up to `limit` invoices and credit notes without their lines, newest first, continuing after a number.
+    /// Without `account`, the provider gets those that it has issued, and a reseller also those that it has received.
     ///
     /// # Errors
     /// `account` is not the principal's, `after` is unknown, or the records are unreadable.
@@ -58,7 +60,16 @@ impl Invoicing {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Vec<Invoice>, Problem> {
-        let account = self.principal.account_filter(account)?;
+        let view = self.tables.view();
+        let viewer = self.principal.account.clone();
+        let is_for_all = account.is_none() && (viewer.is_none() || is_reseller(view.tables(), &self.principal));
+        let account = if is_for_all { None } else { resolve_account_filter(view.tables(), &self.principal, account)? };
+        let resellers =
+            if is_for_all { self.tables.ledger().list_resold_accounts(view.tables()) } else { BTreeMap::new() };
+        let is_listed = move |account: &str| {
+            let reseller = resellers.get(account).map(|name| &**name);
+            !is_for_all || reseller == viewer.as_deref() || Some(account) == viewer.as_deref()
+        };
         let position = |invoice: &Invoice| (invoice.date.clone(), invoice.number.len(), invoice.number.clone());
         let after = match after {
             Some(number) => Some(position(&self.get(number).await?)),
@@ -69,6 +80,9 @@ impl Invoicing {
             page.truncate(limit);
         };
         let add = move |(page, failure): &mut (Vec<Invoice>, Option<invoicing::Error>), record: BillingRecord| {
+            if !is_listed(&record.account) {
+                return;
+            }
             let invoice = invoicing::invoice_of(&record).map_err(|error| *failure = Some(error)).unwrap_or_default();
             let invoice = invoice.filter(|invoice| after.as_ref().is_none_or(|after| position(invoice) < *after));
             page.extend(invoice.map(without_lines));

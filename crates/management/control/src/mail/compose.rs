@@ -1,9 +1,9 @@
 //! Writes the subject, text and attachments of a queued message.
 
 use crate::changes::decks;
-use crate::invoices::invoice_files::file_name;
+use crate::invoices::invoice_files::{file_name, find_logo};
 use api::{NoticeQuery, Principal, Problem, RateNotice, SheetFormat};
-use documents::InvoiceFileFormat;
+use documents::{InvoiceFileFormat, Logo};
 use futures_util::future::BoxFuture;
 use ledger::BillingRecord;
 use ledger::credit::{Day, Money};
@@ -35,8 +35,11 @@ pub(super) async fn email(
         }
         Content::Invoice(number) => {
             let record = tables.billing_record(number).await?;
-            supervise::blocking(move || invoice(record.as_ref()).map_err(|error| Problem::new(500, error.to_string())))
-                .await
+            let logo = record.as_ref().and_then(|record| find_logo(tables, &record.account));
+            supervise::blocking(move || {
+                invoice(record.as_ref(), logo.as_ref()).map_err(|error| Problem::new(500, error.to_string()))
+            })
+            .await
         }
         Content::RateNotice { deck, since } => {
             rate_notice(tables, message.account.as_deref().unwrap_or_default(), deck, since).await
@@ -57,12 +60,12 @@ fn voicemail(user: &str, message: &mailboxes::Message, bytes: Vec<u8>) -> Email 
     }
 }
 
-fn invoice(record: Option<&BillingRecord>) -> Result<Email, Box<dyn std::error::Error>> {
+fn invoice(record: Option<&BillingRecord>, logo: Option<&Logo>) -> Result<Email, Box<dyn std::error::Error>> {
     let _low = raft_store::LowThreadPriorityGuard::begin();
     let invoice = record.map(invoicing::invoice_of).transpose()?.flatten().ok_or("the invoice does not exist")?;
     let attach = |format: InvoiceFileFormat| {
         let (name, media_type) = (file_name(&invoice, format), format.media_type());
-        format.render(&invoice).map(|bytes| Attachment { name, media_type, bytes })
+        format.render_with_logo(&invoice, logo).map(|bytes| Attachment { name, media_type, bytes })
     };
     let mut attachments = vec![attach(InvoiceFileFormat::Pdf)?];
     // An invoice never changes, so waiting would not help one that EN 16931 cannot represent.

@@ -5,7 +5,7 @@ use super::mailer;
 use mail_queue::{Change, ChangeOutcome, Failure, FailureKind, Mail, Message};
 use net::certificates::trust::{CaCertificates, rustls_config};
 use raft_store::Handle;
-use schema::{MailTls, Mailer};
+use schema::{MailTls, Mailer, Tables};
 use smtp::SendError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -93,12 +93,25 @@ pub(super) async fn deliver(
     let email = email.map_err(|problem| Failure { kind: FailureKind::Deferred, error: problem.error })?;
     // Every node and attempt uses the same Message-ID, by which a mailbox can discard a duplicate.
     let id = access::tokens::hash([&*tables.cluster().id, &message.key, &message.to].join("\n").as_bytes());
+    let mailer = &Arc::new(apply_brand(tables.view().tables(), mailer, message.account.as_deref()));
     let (from, to, now) = (Arc::clone(mailer), message.to.clone(), supervise::now().wall);
     // Reading the system's CAs takes milliseconds.
     let ca = (mailer.tls == MailTls::Off).then(CaCertificates::default);
     let prepare = move || (email.encode(&from, &to, &id[..32], now), rustls_config(ca.as_ref()));
     let (bytes, tls) = supervise::blocking(prepare).await;
     smtp::send(mailer, Arc::new(tls), &message.to, &bytes).await
+}
+
+/// The mailer with the sender that an account knows. A reseller's customer never gets the provider's name.
+fn apply_brand(tables: &Tables, mailer: &Mailer, account: Option<&str>) -> Mailer {
+    let mut mailer = mailer.clone();
+    if let Some(address) = tables.brand_seen_by(account).and_then(|brand| brand.mail_from.clone()) {
+        mailer.from = address;
+    }
+    if account.is_some_and(|name| tables.parent_of(name).is_some()) {
+        mailer.from_name = tables.brand_name_for(account).map(Into::into);
+    }
+    mailer
 }
 
 #[cfg(test)]

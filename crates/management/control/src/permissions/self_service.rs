@@ -7,6 +7,7 @@
 //! `portal` is the node's `[http.portal] url` throughout. The callers check the scopes of staff.
 
 use crate::logins::{AuditedLoginEditor, check_name, portal_url, ticket, with_portal_url};
+use crate::resellers::{manages_account, resolve_account_filter};
 use crate::{mail, permissions::visibility};
 use access::logins::{Login, LoginOperation};
 use api::{Code, Invitation, NewLogin, Principal, Problem, Role};
@@ -23,19 +24,20 @@ const INVITATION_SEPARATOR: char = '~';
 /// How long the link for a forgotten password works.
 const RESET_LINK_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// The name under which customers know the provider.
+/// The name under which `account` knows its provider or reseller.
 #[must_use]
-pub fn provider_name(tables: &Tables) -> &str {
-    tables.brands().values().find_map(|brand| brand.title.as_deref()).unwrap_or("Tandem")
+pub fn provider_name<'t>(tables: &'t Tables, account: Option<&str>) -> &'t str {
+    tables.brand_name_for(account).unwrap_or("Tandem")
 }
 
-/// The start of the links in mail to customers; `None` if no such mail can be sent.
+/// The start of the links in mail to `account`; `None` if no such mail can be sent.
 #[must_use]
-pub fn mail_origin(tables: &Handle, portal: Option<&str>) -> Option<String> {
-    portal_url(tables, portal).filter(|_| !tables.view().tables().mailers().is_empty())
+pub fn mail_origin(tables: &Handle, portal: Option<&str>, account: Option<&str>) -> Option<String> {
+    portal_url(tables, portal, account).filter(|_| !tables.view().tables().mailers().is_empty())
 }
 
-/// Creates a login. A customer can only invite a colleague, whose link is mailed instead of returned if possible.
+/// Creates a login. A customer can only invite a colleague, and a reseller also a user of one of its customers. Their
+/// link is mailed instead of returned if possible.
 ///
 /// # Errors
 /// As [`AuditedLoginEditor::create`]. For a customer also 403 without the right or beyond its limits.
@@ -46,12 +48,13 @@ pub async fn invite(
     portal: Option<&str>,
 ) -> Result<Invitation, Problem> {
     let tables = &auditor.tables;
-    let Some(account) = by.account.as_deref() else {
+    let Some(inviter) = by.account.as_deref() else {
         return Ok(with_portal_url(auditor.create(login).await?, tables, portal));
     };
-    let (name, today) = (login.name.clone(), format!("invitation {account} {} ", api::now().0 / 86_400_000));
-    check_colleague(tables, by, &login, &today)?;
-    let Some(origin) = mail_origin(tables, portal) else {
+    let (name, today) = (login.name.clone(), format!("invitation {inviter} {} ", api::now().0 / 86_400_000));
+    let account = &resolve_managed_account(tables, by, login.account.clone())?.unwrap_or_default();
+    check_colleague(tables, by, account, &login, &today)?;
+    let Some(origin) = mail_origin(tables, portal, Some(account)) else {
         let own = tables.view().account(account).map(|row| row.prefixed(name.split('@').next().unwrap_or_default()));
         let name = own.unwrap_or_default().to_ascii_lowercase().replace('+', "_");
         check_name(&name)?;
@@ -61,11 +64,11 @@ pub async fn invite(
         return Err(Problem::new(422, "this is not a mail address").field("name").hint("write it as anna@example.com"));
     }
     check_name(&name)?;
-    if tables.logins().logins.get(&name).is_some_and(|known| known.account == by.account) {
+    if tables.logins().logins.get(&name).is_some_and(|known| known.account.as_ref() == Some(account)) {
         return Err(already_listed());
     }
     let invitation = add_colleague(auditor, account, format!("{name}{INVITATION_SEPARATOR}{account}")).await?;
-    let provider = provider_name(tables.view().tables()).to_owned();
+    let provider = provider_name(tables.view().tables(), Some(account)).to_owned();
     let body = format!(
         "You are invited to manage the account {account} at {provider}. Choose your password within three days:\n\n\
          {origin}{}\n\nIf you did not expect this invitation, ignore it.\n",
@@ -119,19 +122,41 @@ pub async fn claim(auditor: &AuditedLoginEditor, invited: Login) -> Result<Login
     Ok(login)
 }
 
+/// The account whose logins a request concerns; `None` for all. A customer needs the right for its own.
+///
+/// # Errors
+/// 403 without that right, or for an account that is neither the principal's nor one of its customers.
+pub fn resolve_managed_account(
+    tables: &Handle,
+    by: &Principal,
+    requested: Option<String>,
+) -> Result<Option<String>, Problem> {
+    let view = tables.view();
+    if !requested.as_deref().is_some_and(|account| manages_account(view.tables(), by, account)) {
+        visibility::require(&view, by, CustomerRight::Colleagues)?;
+    }
+    resolve_account_filter(view.tables(), by, requested)
+}
+
 /// `today` is the start of the keys of the invitations that were mailed today.
-fn check_colleague(tables: &Handle, by: &Principal, login: &NewLogin, today: &str) -> Result<(), Problem> {
-    visibility::require(&tables.view(), by, CustomerRight::Colleagues)?;
-    by.account_filter(login.account.clone())?;
+fn check_colleague(
+    tables: &Handle,
+    by: &Principal,
+    account: &str,
+    login: &NewLogin,
+    today: &str,
+) -> Result<(), Problem> {
     if login.role != Role::Customer {
         return Err(Problem::new(403, "a colleague must have the role `customer`").field("role"));
     }
     if by.expires.is_some() {
         return Err(Problem::new(403, "the login would outlast your token").hint("invite the colleague in the portal"));
     }
-    if tables.logins().logins.values().filter(|other| other.account == by.account).count() >= MAX_SELF_SERVICE_LOGINS {
+    if tables.logins().logins.values().filter(|other| other.account.as_deref() == Some(account)).count()
+        >= MAX_SELF_SERVICE_LOGINS
+    {
         return Err(
-            Problem::new(403, format!("your account has {MAX_SELF_SERVICE_LOGINS} logins")).hint("remove one first")
+            Problem::new(403, format!("the account has {MAX_SELF_SERVICE_LOGINS} logins")).hint("remove one first")
         );
     }
     if tables.mail().mails.values().filter(|mail| mail.message.key.starts_with(today)).count() >= INVITATIONS_PER_DAY {
@@ -140,14 +165,18 @@ fn check_colleague(tables: &Handle, by: &Principal, login: &NewLogin, today: &st
     Ok(())
 }
 
-/// Deletes a login, which for a customer must be one of its account.
+/// Deletes a login, which for a customer must be one of its account or of its own customers.
 ///
 /// # Errors
 /// As [`AuditedLoginEditor::delete`], and 403 for a customer without the right.
 pub async fn remove(auditor: &AuditedLoginEditor, by: &Principal, name: &str) -> Result<(), Problem> {
-    visibility::require(&auditor.tables.view(), by, CustomerRight::Colleagues)?;
     auditor.tables.read_index().await?;
+    let view = auditor.tables.view();
     let owner = auditor.tables.logins().logins.get(name).and_then(|login| login.account.clone());
+    if owner.as_deref().is_some_and(|account| manages_account(view.tables(), by, account)) {
+        return auditor.delete(name).await;
+    }
+    visibility::require(&view, by, CustomerRight::Colleagues)?;
     if !by.sees(owner.as_deref()) {
         return Err(Problem::new(404, format!("there is no login `{name}`")).hint("check the name"));
     }
@@ -159,17 +188,18 @@ pub async fn remove(auditor: &AuditedLoginEditor, by: &Principal, name: &str) ->
 ///
 /// # Errors
 /// The cluster has no quorum, a member runs an older release, or the mail queue is full.
-pub async fn offer_recovery(auditor: &AuditedLoginEditor, name: &str, origin: &str) -> Result<(), Problem> {
+pub async fn offer_recovery(auditor: &AuditedLoginEditor, name: &str, portal: Option<&str>) -> Result<(), Problem> {
     let (tables, (code, recovery)) = (&auditor.tables, ticket(RESET_LINK_LIFETIME));
     let login = tables.logins().logins.get(name).filter(|login| login.may_recover_with(&recovery)).cloned();
     let Some(account) = login.and_then(|login| login.account).filter(|_| schema::is_mail_address(name)) else {
         return Ok(());
     };
+    let Some(origin) = portal_url(tables, portal, Some(&account)) else { return Ok(()) };
     let key = format!("recovery {}", recovery.expires.0);
     auditor
         .change(name, LoginOperation::OfferRecovery { recovery }, &format!("Asked for a new password for {name}"))
         .await?;
-    let provider = provider_name(tables.view().tables()).to_owned();
+    let provider = provider_name(tables.view().tables(), Some(&account)).to_owned();
     let body = format!(
         "To choose a new password for your login at {provider}, open this link within an hour:\n\n\
          {origin}/reset?code={name}:{code}\n\nIf you did not ask for it, ignore this message. Your password still works.\n"

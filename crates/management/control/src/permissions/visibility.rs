@@ -4,6 +4,7 @@
 mod own_legs;
 
 use crate::ControlPlane;
+use crate::resellers::sees_account;
 use api::{Call, CallFilter, CallQuery, Calls, CdrPage, CdrSearch, Listing, Principal, Problem, Registrations};
 use ledger::Ledger;
 use routing::View;
@@ -161,8 +162,9 @@ pub fn accounts(
     principal: &Principal,
     selects: impl Fn(&str) -> bool,
 ) -> Vec<api::Account> {
-    let mut accounts =
-        crate::billing::accounts::all(tables, ledger, api::now(), |name| principal.sees(Some(name)) && selects(name));
+    let mut accounts = crate::billing::accounts::all(tables, ledger, api::now(), |name| {
+        sees_account(tables, principal, name) && selects(name)
+    });
     if principal.account.is_some() {
         // A vendor balance shows our costs.
         accounts.iter_mut().for_each(|account| account.vendor = None);

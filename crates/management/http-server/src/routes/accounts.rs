@@ -1,6 +1,6 @@
 //! Account balances and payments. Reading needs the same scope as CDRs; posting payments has its own.
 
-use super::paging::{self, ScopedListing};
+use super::paging;
 use super::rows::{RowOptions, rows_in_schema};
 use super::{AppState, Route};
 use crate::request::{JsonBody, QueryParameters};
@@ -12,6 +12,7 @@ use axum::extract::{Path, State};
 use axum::http::Method;
 use control::billing::accounts::{self, payment};
 use control::billing::payments::{self, currency};
+use control::resellers::{resolve_account_filter, sees_account};
 use control::{billing::ledger_entries, permissions::visibility};
 use ledger::credit::Day;
 use ledger::{Payment, vendor};
@@ -44,6 +45,7 @@ pub(super) fn routes() -> Vec<Route> {
             pay,
         )
         .scope(Scope::Accounts)
+        .for_resellers()
         .repeatable()
         .body::<Pay>()
         .response::<Paid>(),
@@ -71,12 +73,15 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn all(
     State(state): State<AppState>,
-    ScopedListing(listing): ScopedListing,
+    QueryParameters(mut listing): QueryParameters<Listing>,
     principal: Principal,
     options: RowOptions,
 ) -> Result<Json<serde_json::Value>, Problem> {
     let limit = paging::limit_or_all(listing.limit)?;
     let (view, waits) = (state.tables.view(), state.tables.keeps_ledger().err());
+    if listing.account.is_some() {
+        listing.account = resolve_account_filter(view.tables(), &principal, listing.account)?;
+    }
     let selected = visibility::accounts(view.tables(), &state.tables.ledger(), &principal, |name| {
         listing.selects(name, Some(name)) && options.selects(view.tables(), Kind::Account, name)
     });
@@ -93,7 +98,7 @@ fn visible_currency(
     name: &str,
     book: &str,
 ) -> Result<Option<Currency>, Problem> {
-    if !principal.sees(Some(name)) {
+    if !sees_account(state.tables.view().tables(), principal, name) {
         // Without the usual suggestion of a similar name.
         return Err(Problem::new(404, format!("there is no account `{name}`")));
     }

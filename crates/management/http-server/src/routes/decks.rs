@@ -25,6 +25,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::POST, "/api/v1/decks/{name}/derive", derives, derive)
             .scope(Scope::Tables)
+            .for_resellers()
             .timeout(IMPORT_TIMEOUT)
             .body::<DeriveDeck>()
             .response::<DerivedDeck>(),

@@ -16,6 +16,7 @@ use axum::middleware::Next;
 use axum::response::AppendHeaders;
 use axum::response::IntoResponse as _;
 use axum::response::Response;
+use control::resellers::{is_reseller, sees_account};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -37,6 +38,7 @@ pub(super) struct RouteAccessGate {
     scope: Option<Scope>,
     for_accounts: bool,
     for_customers: bool,
+    for_resellers: bool,
     /// The query parameters that the route accepts. `None` disables the check outside the API, because probes and
     /// scrapers add parameters, and a failed liveness probe would kill the node.
     parameters: Option<DeclaredParameters>,
@@ -50,7 +52,7 @@ pub(super) struct RouteAccessGate {
 
 impl RouteAccessGate {
     pub(super) fn new(route: &Route, state: AppState) -> Arc<Self> {
-        let Route { scope, for_accounts, for_customers, body_max, timeout, .. } = *route;
+        let Route { scope, for_accounts, for_customers, for_resellers, body_max, timeout, .. } = *route;
         let parameters = route.path.starts_with("/api/").then(|| DeclaredParameters::of(route));
         let once = route.has_effect.then(|| IdempotentRoute::new(route, state.tables.clone()));
         let rejects_if_match = route.has_effect && !route.headers.contains(&IF_MATCH);
@@ -59,6 +61,7 @@ impl RouteAccessGate {
             scope,
             for_accounts,
             for_customers,
+            for_resellers,
             parameters,
             body_max,
             account_body_max: route.account_body_max.unwrap_or(MAX_ACCOUNT_BODY_BYTES),
@@ -77,10 +80,12 @@ pub(super) async fn pass(
     let (mut key, mut share) = (None, None);
     if let Some(scope) = gate.scope {
         let principal = authenticate(&gate.state, request.headers()).await?;
-        if !gate.for_accounts {
+        let is_for_reseller = gate.for_resellers && is_reseller(gate.state.tables.view().tables(), &principal);
+        if !gate.for_accounts && !is_for_reseller {
             principal.require_staff("this operation")?;
         }
-        if !(gate.for_customers && principal.role == Some(api::Role::Customer)) {
+        let is_open_to_role = gate.for_customers || is_for_reseller;
+        if !(is_open_to_role && principal.role == Some(api::Role::Customer)) {
             principal.require(scope)?;
         }
         share = request.extensions().get::<QuotaPermit>().filter(|_| principal.account.is_some()).cloned();
@@ -168,7 +173,7 @@ pub(super) fn principal(state: &AppState, headers: &HeaderMap) -> Result<Princip
     let Some(name) = value.to_str().ok().filter(|name| !name.is_empty() && values.next().is_none()) else {
         return Err(Problem::new(400, "`Tandem-Account` must name exactly one account").field(ACCOUNT_HEADER.0));
     };
-    if !principal.sees(Some(name)) {
+    if !sees_account(state.tables.view().tables(), &principal, name) {
         principal.require_staff("another account").map_err(|problem| problem.field(ACCOUNT_HEADER.0))?;
     }
     if state.tables.view().account(name).is_none() {

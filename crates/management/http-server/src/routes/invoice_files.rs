@@ -47,11 +47,12 @@ async fn render(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let invoice = Invoicing::new(&state.tables, &*state.control, principal.clone()).get(&number).await?;
-    let mut file = invoice_files::render(&principal, invoice, format).await?;
+    let mut file = invoice_files::render(&state.tables, &principal, invoice, format).await?;
     file.media_type = negotiate(&headers, file.media_type, FILE_MEDIA_TYPE);
     // Without a name, a browser shows the page instead of saving it.
     file.file_name.take_if(|_| format == InvoiceFileFormat::Html);
-    Ok(([(CONTENT_SECURITY_POLICY, "default-src 'none'; style-src 'unsafe-inline'")], respond(file)).into_response())
+    Ok(([(CONTENT_SECURITY_POLICY, "default-src 'none'; style-src 'unsafe-inline'; img-src data:")], respond(file))
+        .into_response())
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -20,7 +20,7 @@ use serde::Deserialize;
 
 pub(super) fn routes() -> Vec<Route> {
     let readable = |route: Route| route.scope(Scope::Records).for_accounts().timeout(TABLES_REQUEST_TIMEOUT);
-    let posting = |route: Route| route.scope(Scope::Accounts).timeout(IMPORT_TIMEOUT);
+    let posting = |route: Route| route.scope(Scope::Accounts).for_resellers().timeout(IMPORT_TIMEOUT);
     vec![
         readable(Route::new(
             Method::GET,
@@ -30,6 +30,12 @@ pub(super) fn routes() -> Vec<Route> {
         ))
         .query::<StatementQuery>()
         .response::<Statement>(),
+        Route::new(Method::GET, "/api/v1/accounts/{name}/margin", "A reseller's margin for a period", margin)
+            .scope(Scope::Records)
+            .for_resellers()
+            .timeout(TABLES_REQUEST_TIMEOUT)
+            .query::<StatementQuery>()
+            .response::<api::Margin>(),
         readable(Route::new(Method::GET, "/api/v1/invoices", "Invoices and credit notes, the newest first", list))
             .query::<InvoicesPage>()
             .response::<Invoices>(),
@@ -107,6 +113,14 @@ async fn statement(
     QueryParameters(query): QueryParameters<StatementQuery>,
 ) -> Result<Json<Statement>, Problem> {
     billing.statement(&name, &query.period).await.map(Json)
+}
+
+async fn margin(
+    ScopedInvoicing(billing): ScopedInvoicing,
+    Path(name): Path<String>,
+    QueryParameters(query): QueryParameters<StatementQuery>,
+) -> Result<Json<api::Margin>, Problem> {
+    billing.compute_margin(&name, &query.period).await.map(Json)
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -11,8 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use control::logins::{AuditedLoginEditor, listed, policy, with_portal_url};
-use control::{permissions::self_service, permissions::visibility};
-use schema::CustomerRight;
+use control::permissions::self_service;
 
 pub(super) fn routes() -> Vec<Route> {
     let create = Route::new(Method::POST, "/api/v1/logins", "Creates a login and returns its invitation, once", create);
@@ -59,8 +58,7 @@ async fn list(
     principal: Principal,
     QueryParameters(listing): QueryParameters<Listing>,
 ) -> Result<Json<Logins>, Problem> {
-    visibility::require(&state.tables.view(), &principal, CustomerRight::Colleagues)?;
-    let account = principal.account_filter(listing.account)?;
+    let account = self_service::resolve_managed_account(&state.tables, &principal, listing.account)?;
     let (limit, store) = (paging::limit(listing.limit)?, state.tables.logins());
     let matching = (store.logins.values())
         .filter(|login| listing.after.as_ref().is_none_or(|after| login.name > *after))

@@ -51,7 +51,8 @@ async fn links(
     // The links go only to the client, so its own Host header can mislead no other party.
     let host = headers.get(HOST).and_then(|host| host.to_str().ok());
     let own = host.map(|host| format!("{}://{host}", if peer.is_https { "https" } else { "http" }));
-    let origin = portal_url(&state.tables, state.portal_url.as_deref()).or(own).unwrap_or_default();
+    let account = state.tables.view().user(&name).and_then(|user| user.account.clone());
+    let origin = portal_url(&state.tables, state.portal_url.as_deref(), account.as_deref()).or(own).unwrap_or_default();
     let by = (audience(&principal, None)?, principal.sign(String::new(), format!("Create setup links for {name}")));
     let links =
         provisioning::create_links((&state.tables, &*state.control), by, (&name, device.as_deref()), &origin).await?;

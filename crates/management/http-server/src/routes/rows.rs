@@ -155,7 +155,9 @@ fn of_table(table: TableResource) -> Vec<Route> {
         let entries = by_customers(conditional(entries)).body::<Entries>().response_header(ETAG.0, ETAG.1);
         routes.push(Route { statuses: vec![StatusCode::NO_CONTENT], ..entries });
     }
-    routes.into_iter().map(|route| Route { handler: route.handler.layer(Extension(table)), ..route }).collect()
+    let for_resellers = kind.is_created_by_resellers();
+    let complete = |route: Route| Route { handler: route.handler.layer(Extension(table)), for_resellers, ..route };
+    routes.into_iter().map(complete).collect()
 }
 
 fn writing(route: Route) -> Route {

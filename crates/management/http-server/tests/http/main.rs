@@ -15,6 +15,7 @@ mod operations;
 mod provisioning;
 mod quotas;
 mod reports;
+mod resellers;
 mod roles;
 mod rows;
 mod server;

@@ -66,9 +66,9 @@ pub(crate) fn token(server: &TestServer, name: &str, role: Role, account: Option
     serde_json::from_str::<api::CreatedToken>(&text).unwrap().token.leak()
 }
 
-struct Operation {
-    method: String,
-    path: String,
+pub(crate) struct Operation {
+    pub(crate) method: String,
+    pub(crate) path: String,
     scope: String,
     for_accounts: bool,
     /// Open to the role `customer` whatever the scope.
@@ -77,17 +77,17 @@ struct Operation {
 
 impl Operation {
     /// The path with `key` for every placeholder.
-    fn path_with(&self, key: &str) -> String {
+    pub(crate) fn path_with(&self, key: &str) -> String {
         self.path.split('/').map(|part| if part.starts_with('{') { key } else { part }).collect::<Vec<_>>().join("/")
     }
 
-    fn send(&self, server: &TestServer, path: &str) -> (u16, String) {
+    pub(crate) fn send(&self, server: &TestServer, path: &str) -> (u16, String) {
         server.ask(&self.method, path, matches!(&*self.method, "POST" | "PUT" | "PATCH").then(|| json!({})))
     }
 }
 
 /// The operations that need a token.
-fn operations(server: &TestServer) -> Vec<Operation> {
+pub(crate) fn operations(server: &TestServer) -> Vec<Operation> {
     let (document, mut all) = (server.json("/api/v1/openapi.json"), Vec::new());
     for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
@@ -141,7 +141,7 @@ fn each_role_reaches_exactly_the_routes_of_its_scopes() {
 }
 
 /// A key of the same form that nothing has.
-fn absent_like(key: &str) -> &'static str {
+pub(crate) fn absent_like(key: &str) -> &'static str {
     match key.trim_start_matches('+').parse::<u64>() {
         Ok(0..10) => "7",
         Ok(_) => "+442079999999",

@@ -7,6 +7,7 @@ use crate::links::url;
 use crate::ui::labels::{DESTINATION_TABLES, destination};
 use api::{Problem, Scope};
 use axum::response::IntoResponse as _;
+use control::resellers::manages_account;
 use schema::{Country, Destination, DidSearchFilter, Kind, NumberStatus, Prefix, Row, RowKey};
 use std::sync::{Arc, LazyLock};
 
@@ -19,7 +20,9 @@ pub(super) const TYPED_NUMBER_CHOICE: &str = "number";
 /// The first identifiers that begin with `start`, of the rows that the user may see and `account` may use.
 fn ids(cx: &Cx, kind: Kind, account: Option<&str>, start: &str, most: usize) -> Vec<String> {
     let (view, audience) = (cx.view(), cx.audience());
-    let account = cx.principal().account.as_deref().or(account);
+    let viewer = cx.principal().account.as_deref();
+    let is_resold = account.is_some_and(|name| manages_account(view.tables(), cx.principal(), name));
+    let account = if is_resold { account } else { viewer.or(account) };
     if kind == Kind::Number {
         let prefix = Prefix::leading(start.trim_start_matches('+'));
         let filter =
@@ -32,7 +35,11 @@ fn ids(cx: &Cx, kind: Kind, account: Option<&str>, start: &str, most: usize) -> 
     let is_shared = matches!(kind, Kind::Announcement | Kind::Stream | Kind::Plan | Kind::Deck | Kind::Zone);
     let later = tables.list((kind, None), first.as_ref(), (account.filter(|_| !is_shared), None));
     let is_usable = |row: &Row| {
-        account.zip(row.account()).is_none_or(|(account, owner)| *account == **owner) && audience.sees(tables, row)
+        // A reseller sees the deck that it pays by, but cannot sell by it.
+        let is_cost_deck = viewer.is_some() && kind == Kind::Deck && row.account().is_none();
+        account.zip(row.account()).is_none_or(|(account, owner)| *account == **owner)
+            && audience.sees(tables, row)
+            && !is_cost_deck
     };
     let rows = first.iter().filter_map(|key| tables.get(key)).chain(later).filter(is_usable);
     rows.map(|row| row.key().id()).take_while(|id| id.starts_with(&start)).take(most).collect()

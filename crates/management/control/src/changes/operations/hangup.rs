@@ -5,7 +5,7 @@ use api::{Call, CallFilter, Hangup, HungUp, MAX_LISTING_ROWS, Principal, Problem
 use futures_util::future::join_all;
 use raft_store::Handle;
 use routing::plan::is_well_known_emergency;
-use schema::Prefix;
+use schema::{Prefix, Tables};
 
 /// How many calls are ended at the same time.
 const CONCURRENT_HANGUPS: usize = 64;
@@ -43,7 +43,7 @@ pub async fn hangup(
     let account = asked.account.as_deref().filter(|name| view.account(name).is_none()).map(|name| ("account", name));
     let unknown = account.or(trunk.filter(|(_, row)| row.is_none()).map(|(name, _)| ("trunk", name)));
     drop(view);
-    let result = end(plane, &asked).await?;
+    let result = end(tables, plane, &asked).await?;
     // A deleted trunk or account may still have calls. Without any, the name is more likely mistyped.
     match unknown.filter(|_| result == HungUp::default()) {
         Some((kind, name)) => Err(Problem::new(404, format!("there is no {kind} {name}"))
@@ -54,7 +54,8 @@ pub async fn hangup(
 }
 
 /// Ends the calls that match `asked`, whose prefix begins with `+`. A node that does not respond delays no other.
-pub(super) async fn end(plane: &dyn ControlPlane, asked: &Hangup) -> Result<HungUp, Problem> {
+pub(super) async fn end(tables: &Handle, plane: &dyn ControlPlane, asked: &Hangup) -> Result<HungUp, Problem> {
+    let view = tables.view();
     let (mut result, mut after) = (HungUp::default(), None);
     loop {
         // The nodes' filter by account would miss the calls that it only pays for.
@@ -66,7 +67,7 @@ pub(super) async fn end(plane: &dyn ControlPlane, asked: &Hangup) -> Result<Hung
                 result.missing.push(node);
             }
         }
-        let matching = page.calls.iter().filter(|call| matches(call, asked));
+        let matching = page.calls.iter().filter(|call| matches(view.tables(), call, asked));
         let (emergency, calls): (Vec<&Call>, Vec<&Call>) = matching.partition(|call| is_emergency(call));
         result.emergency += emergency.len() as u64;
         for some in calls.chunks(CONCURRENT_HANGUPS) {
@@ -91,8 +92,10 @@ pub(super) async fn end(plane: &dyn ControlPlane, asked: &Hangup) -> Result<Hung
     }
 }
 
-fn matches(call: &Call, asked: &Hangup) -> bool {
-    let has_account = |name: &str| call.involves(name) || call.payers.iter().any(|payer| payer == name);
+/// The calls of a reseller include those of its customers.
+fn matches(tables: &Tables, call: &Call, asked: &Hangup) -> bool {
+    let is_party = |name: &str| call.involves(name) || call.payers.iter().any(|payer| payer == name);
+    let has_account = |name: &str| is_party(name) || tables.customers_of(name).any(|customer| is_party(&customer.name));
     // A node of an older release, or a call that is not routed yet, has only the number as it was dialled.
     let number = call.destination.clone().unwrap_or_else(|| format!("+{}", call.called.trim_start_matches('+')));
     call.state != "clearing"

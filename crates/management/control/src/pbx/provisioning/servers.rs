@@ -15,7 +15,7 @@ impl PhoneRegistrationServers {
     /// Those of the brand, or else one node of each site. TCP is preferred, because a phone notices at once when its
     /// connection is closed.
     pub(super) fn of(tables: &Tables, plane: &dyn ControlPlane) -> Self {
-        let brand = tables.brands().values().next();
+        let brand = tables.brand_owned_by(None);
         let usual = if plane.serves_tcp() { Transport::Tcp } else { Transport::Udp };
         let transport = brand.and_then(|brand| brand.sip_transport).unwrap_or(usual);
         let mut addresses: Vec<_> = brand.iter().flat_map(|it| &it.sip_servers).map(ToString::to_string).collect();
