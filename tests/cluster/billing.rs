@@ -11,4 +11,5 @@ pub(crate) mod invoices;
 pub(crate) mod mail;
 pub(crate) mod migration;
 pub(crate) mod products;
+pub(crate) mod resellers;
 pub(crate) mod uploads;

@@ -1,6 +1,7 @@
 //! The tasks of the commercial team and of customers.
 
 mod portal;
+mod resale;
 
 use crate::Task;
 use crate::demo::Demo;
@@ -19,6 +20,7 @@ pub(crate) const TASKS: &[Task] = &[
     ("portal: self-service", portal::self_service),
     ("portal: a new account", portal::new_account),
     ("portal: see nothing else", portal::see_nothing_else),
+    ("portal: resell", resale::send_the_first_invoice),
 ];
 
 /// Reads a resource of the REST API, which the demo serves to local clients.

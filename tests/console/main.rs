@@ -27,7 +27,9 @@ type Task = (&'static str, fn(&Demo<'_>));
 
 #[test]
 fn main_tasks_are_done_in_a_browser() {
-    perform("1 see the cluster,6 add a customer,voice menu,portal: see nothing else,warnings,conflict,policy,roles");
+    perform(
+        "1 see the cluster,6 add a customer,voice menu,portal: see nothing else,portal: resell,warnings,conflict,policy,roles",
+    );
 }
 
 #[test]

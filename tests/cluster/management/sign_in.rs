@@ -49,6 +49,7 @@ fn portal_listener_serves_nothing_to_staff() {
     // On the other port, a local client is an admin at this point.
     let paths = ["/search", "/logins", "/api/v1/calls", "/api/v1/login-policy", "/metrics", "/readyz"];
     assert_eq!(paths.map(|path| get(path, &[])), [303, 404, 401, 404, 404, 200]);
+    assert_eq!(get("/api/v1/accounts/acme/margin", &[]), 401, "resellers use this listener too");
 
     let [admin, customer] = [&["admin"][..], &["customer", "--account", "acme"]].map(|role| {
         let created = node.json(&[&["tokens", "create", role[0], "--role"], role].concat());
