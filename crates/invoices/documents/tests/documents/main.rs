@@ -179,3 +179,25 @@ fn xml_has_endpoints_and_a_profile_only_if_they_were_issued() {
         assert!(with.contains(field) && !without.contains(field), "{field}");
     }
 }
+
+#[test]
+fn pdf_shows_a_png_or_jpeg_logo_and_is_written_without_a_damaged_one() {
+    let invoice = samples::domestic();
+    let files = [("image/png", &include_bytes!("logo.png")[..]), ("image/jpeg", &include_bytes!("logo.jpg")[..])];
+    for (media_type, file) in files {
+        let damaged = documents::Logo { media_type, bytes: file[..30].to_vec() };
+        let without_logo = InvoiceFileFormat::Pdf.render(&invoice);
+        assert_eq!(InvoiceFileFormat::Pdf.render_with_logo(&invoice, Some(&damaged)), without_logo);
+
+        let logo = documents::Logo { media_type, bytes: file.to_vec() };
+        let pdf = save("logo.pdf", InvoiceFileFormat::Pdf.render_with_logo(&invoice, Some(&logo)).expect("rendered"));
+        // One pixel in the middle of the logo, which is blue.
+        let pixel = ["-r", "72", "-x", "522", "-y", "72", "-W", "1", "-H", "1", "-l", "1"];
+        let Ok(output) = Command::new("pdftoppm").args(pixel).arg(pdf).output() else {
+            testenv::skip("pdftoppm: scripts/install system");
+            return;
+        };
+        let [.., red, green, blue] = output.stdout[..] else { panic!("{output:?}") };
+        assert!(red < 40 && green.abs_diff(80) < 20 && blue > 170, "{media_type}: {red} {green} {blue}");
+    }
+}
