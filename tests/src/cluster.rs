@@ -67,6 +67,7 @@ impl<'lab> Cluster<'lab> {
         let mut cluster = Self::new(lab, local_cluster::bundled::three_sites().expect("valid"));
         cluster.start_all();
         cluster.wait_formed();
+        cluster.wait_voters(3);
         cluster
     }
 
