@@ -114,6 +114,7 @@ fn limits_of_the_reseller_refuse_every_call_but_an_emergency_call() {
             world.node.policy.credit = Some(Money::ZERO);
             dial(&mut world, PBX, number);
             assert_eq!(world.agents[CARRIER].is_talking(), is_admitted, "{keys}: {}", world.trace());
+            assert_eq!(world.agents[CARRIER].seen.requests.is_empty(), !is_admitted, "{keys}: {}", world.trace());
         }
     }
 }
