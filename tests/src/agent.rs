@@ -170,6 +170,11 @@ impl Agent {
         self.0.with(|_, calls| calls.up.len())
     }
 
+    /// The calls that have arrived here, whether they are still up or not.
+    pub fn count_received_calls(&self) -> usize {
+        self.0.with(|_, calls| calls.received)
+    }
+
     /// The most calls that were up here at once since this was last asked.
     pub fn most(&self) -> usize {
         self.0.with(|_, calls| std::mem::replace(&mut calls.most, calls.up.len()))
@@ -213,11 +218,14 @@ struct Calls {
     up: BTreeSet<String>,
     /// The peak size of `up`.
     most: usize,
+    /// The number of incoming calls.
+    received: usize,
 }
 
 impl Script for Calls {
     fn on_call(&mut self, endpoint: &mut Endpoint, id: DialogId, invite: &Message) {
         self.dialogs.insert(invite.call_id().to_owned(), id);
+        self.received += 1;
         self.on_offer(endpoint, id, invite);
     }
 

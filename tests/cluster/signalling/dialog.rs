@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sip_agent::{Connection, DialogState};
+use sip_agent::{Connection, DialogId, DialogState};
 use tests::agent::{endpoint, silent_sdp};
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
 use tests::datagram::{DatagramSocket, request};
@@ -14,6 +14,8 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Enough calls for the shards of some to move, and those of others to stay.
 const MOVED_CALLS: usize = 8;
+/// A draining node chooses by the Call-ID where a call goes. Of this many, each of two nodes almost always gets one.
+const FORWARDED_CALLS: usize = 8;
 /// Requests of each kind that are measured, and of which the median counts.
 const MEASURED_REQUESTS: usize = 201;
 /// Of BYE, each of which takes a call of its own.
@@ -120,15 +122,18 @@ fn a_forwarded_invite_starts_anew_unless_its_call_was_taken_over() {
     drop(carrier);
     let _carrier = Agent::bind(&lab, ALPHA, CARRIER_PORT);
 
-    // The two nodes get new calls in turn, so one of these is lost without a checkpoint.
+    // Those of these calls that go to the paused node are lost without a checkpoint.
     let passed = |cluster: &Cluster<'_>| cluster.member("fra-1").metric("tandem_calls_passed_total", "");
+    let unstored = Vec::from_iter((0..FORWARDED_CALLS).map(|index| format!("unstored-{index}")));
     cluster.pause(taker);
-    invite("one");
-    invite("two");
-    wait_until("they are forwarded", WAIT_TIMEOUT, || passed(&cluster) >= 2.0);
+    for call in &unstored {
+        invite(call);
+    }
+    wait_until("they are forwarded", WAIT_TIMEOUT, || passed(&cluster) > FORWARDED_CALLS as f64);
     cluster.kill(taker);
-    complete("one");
-    complete("two");
+    for call in &unstored {
+        complete(call);
+    }
 
     let before = passed(&cluster);
     invite("stored");
@@ -140,25 +145,29 @@ fn a_forwarded_invite_starts_anew_unless_its_call_was_taken_over() {
 fn a_forwarded_invite_from_a_connection_is_repeated_if_its_node_fails() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
-    let (mut pbx, _carrier) = (endpoint(&lab, PBX, 5060, "pbx"), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    let mut pbx = endpoint(&lab, PBX, 5060, "pbx");
+    let carrier = Agent::bind(&lab, ALPHA, CARRIER_PORT);
     let (status, output) = cluster.member("fra-1").cli(&["cluster", "drain", "fra-1"]);
     assert_eq!(status, Some(0), "{output}");
     let connection = Connection::tcp(lab.host(PBX), cluster.member("fra-1").sip().parse().expect("an address"));
-    let (flow, sdp) = (pbx.sockets.add(connection.expect("it connects")), silent_sdp(&pbx));
+    let flow = pbx.sockets.add(connection.expect("it connects"));
+    let sdp = silent_sdp(&pbx);
     let passed = |cluster: &Cluster<'_>| cluster.member("fra-1").metric("tandem_calls_passed_total", "");
-    // The two nodes get new calls in turn.
-    let dial = |pbx: &mut sip_agent::Endpoint| [(); 2].map(|()| pbx.call("+442071230000", "4420123456", flow, &sdp));
+    let dial = |pbx: &mut sip_agent::Endpoint| {
+        [(); FORWARDED_CALLS].map(|()| pbx.call("+442071230000", "4420123456", flow, &sdp))
+    };
+    let are_confirmed = |pbx: &mut sip_agent::Endpoint, calls: &[DialogId]| {
+        pbx.poll(&mut ()).is_ok() && calls.iter().all(|call| pbx[*call].state == DialogState::Confirmed)
+    };
 
     let answered = dial(&mut pbx);
-    let are_up = || pbx.poll(&mut ()).is_ok() && answered.iter().all(|call| pbx[*call].state == DialogState::Confirmed);
-    wait_until("the first calls are answered", WAIT_TIMEOUT, are_up);
+    wait_until("the first calls are answered", WAIT_TIMEOUT, || are_confirmed(&mut pbx, &answered));
     cluster.pause("lon-1");
     let waiting = dial(&mut pbx);
-    wait_until("they are forwarded", WAIT_TIMEOUT, || passed(&cluster) >= 4.0);
+    wait_until("they are forwarded", WAIT_TIMEOUT, || passed(&cluster) >= 2.0 * FORWARDED_CALLS as f64);
     cluster.kill("lon-1");
-    let are_final = || pbx.poll(&mut ()).is_ok() && waiting.iter().all(|call| pbx[*call].state != DialogState::Early);
-    wait_until("both have a final response", WAIT_TIMEOUT, are_final);
-    assert!(passed(&cluster) <= 5.0, "a call that had a response started again\n{}", cluster.logs());
+    wait_until("the waiting calls are answered", WAIT_TIMEOUT, || are_confirmed(&mut pbx, &waiting));
+    assert_eq!(carrier.count_received_calls(), 2 * FORWARDED_CALLS, "a call started again\n{}", cluster.logs());
 }
 
 /// Waits until so many calls have a standby.
