@@ -5,7 +5,7 @@ use std::time::Duration;
 use tests::cdr::millionths;
 use tests::cluster::{ALPHA, CARRIER_PORT, row};
 use tests::process::wait_until;
-use tests::{Agent, Cluster, Lab, Page};
+use tests::{Agent, Cluster, Lab, Node, Page, Tables};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const CUSTOMER_HOSTS: [u8; 2] = [141, 142];
@@ -76,4 +76,17 @@ fn channels_and_credit_of_a_reseller_bind_its_customers_although_a_node_dies() {
     assert_eq!(second.dial(&fra, NUMBER, WAIT_TIMEOUT), Err(402), "{}", cluster.logs());
     assert!(first.hang_up_all(WAIT_TIMEOUT));
     wait_until("the last call is charged", WAIT_TIMEOUT, || has_balances([-300_000, -600_000, -300_000]));
+}
+
+#[test]
+fn a_reseller_is_set_up_and_invited_as_the_guide_says() {
+    let lab = Lab::shared();
+    let page = Page::read("billing/resellers.md");
+    let tables = page.listings("toml").concat() + "\n[[plan]]\nname = 'retail'\n";
+    let node = Node::start(&lab, &Tables::default().with(&tables));
+    for command in page.commands("Set up a reseller") {
+        let (status, output) = node.cli(&Vec::from_iter(command.split_whitespace().skip(1)));
+        assert_eq!(status, Some(0), "{command}: {output}");
+        assert!(output.contains("https://portal.north.example/"), "{command}: {output}");
+    }
 }
