@@ -11,7 +11,7 @@ use clients::{Receiver, SECRET, Stream};
 use serde_json::{Value, json};
 use tests::process::{holds_within, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
-use tests::{Agent, Lab, Node, Page};
+use tests::{Agent, Cluster, Lab, Node, Page};
 
 use crate::cdr::records::{remove, wait_copied};
 use crate::signalling::calls::wide;
@@ -210,4 +210,28 @@ fn streams_are_limited_refuse_bad_input_and_end_at_shutdown() {
     assert_eq!((refusal("", &[]).0, node.cli(&["trunks"]).0), (503, Some(0)));
     node.stop();
     wait_until("the streams end", WAIT_TIMEOUT, || streams.iter().all(Stream::has_ended));
+}
+
+#[test]
+#[ignore = "waits for several reports of findings, which are 15 s apart"]
+fn findings_are_closed_by_the_node_that_reported_before_they_opened() {
+    let lab = Lab::shared();
+    let cluster = Cluster::serving(&lab);
+    let receiver = Receiver::start(&lab);
+    cluster.wait_revision(cluster.apply("fra-1", &receiver.row()), WAIT_TIMEOUT);
+    let find_event = |kind: &str, field: &str, value: &Value| {
+        receiver.events().into_iter().find(|event| event["type"] == kind && event["data"][field] == *value)
+    };
+
+    // One of these nodes reports the findings before its pause, and again after it.
+    for site in ["fra", "lon", "ams"] {
+        let node = format!("{site}-1");
+        let what = json!(format!("site {site} is down"));
+        cluster.pause(&node);
+        wait_until("the outage is reported", LONG_TIMEOUT, || find_event("finding.opened", "what", &what).is_some());
+        let opened = find_event("finding.opened", "what", &what).expect("it was delivered");
+        cluster.resume(&node);
+        let id = &opened["data"]["id"];
+        wait_until("its end is reported", LONG_TIMEOUT, || find_event("finding.closed", "id", id).is_some());
+    }
 }

@@ -48,14 +48,15 @@ pub(super) enum FindingsPurpose {
 
 impl Control {
     pub(super) async fn findings(&self, purpose: FindingsPurpose) -> api::Findings {
-        let read = |answer| if let NodeReply::Diagnosis(diagnosis) = answer { Some(diagnosis) } else { None };
-        let known = self.local.finding_starts.lock().clone();
-        // A node that has just started learns the start times from the others instead.
-        let is_report = purpose == FindingsPurpose::Report && known.is_some();
-        let open = if is_report { known.unwrap_or_default() } else { FindingStarts::new() };
+        let is_report = purpose == FindingsPurpose::Report;
+        let open = if is_report { self.local.open_findings() } else { FindingStarts::new() };
         let query = NodeQuery::Diagnose { is_report, open };
-        let (cluster, own, heard, of_traffic) =
-            tokio::join!(self.seen(), self.local.diagnose(), self.peers.ask(&query, read), self.check_traffic(purpose));
+        let (cluster, own, heard, of_traffic) = tokio::join!(
+            self.seen(),
+            self.local.diagnose(),
+            self.peers.ask(&query, read_diagnosis),
+            self.check_traffic(purpose)
+        );
         let replicated = self.parts.cluster.replicated();
         let named = |(id, diagnosis)| Some((replicated.member(id)?.name.to_string(), diagnosis));
         let mut nodes: BTreeMap<String, Diagnosis> = heard.replies.into_iter().filter_map(named).collect();
@@ -91,16 +92,26 @@ impl Control {
         let mut starts = FindingStarts::new();
         for (name, diagnosis) in nodes {
             findings.extend(diagnosis.findings.into_iter().map(|finding| finding.on(&name)));
-            for (id, since) in diagnosis.open {
-                let earliest = starts.remove(&id).map_or_else(|| since.clone(), |known| known.min(since.clone()));
-                starts.insert(id, earliest);
-            }
+            merge_starts(&mut starts, diagnosis.open);
         }
         findings::complete_findings(&mut findings, &starts, &api::show_time(supervise::now().wall));
-        if purpose == FindingsPurpose::Report {
-            self.local.finding_starts.lock().get_or_insert(starts);
-        }
         api::Findings { findings }
+    }
+
+    /// Adds the findings that other nodes have reported as open, so that this node closes them when they end.
+    async fn adopt_open_findings(&self) {
+        let query = NodeQuery::Diagnose { is_report: false, open: FindingStarts::new() };
+        let heard = self.peers.ask(&query, read_diagnosis).await;
+        let mut starts = self.local.finding_starts.lock();
+        for (_, diagnosis) in heard.replies {
+            merge_starts(&mut starts, diagnosis.open);
+        }
+    }
+
+    /// Sends the open findings to the other nodes, one of which continues if this one fails.
+    async fn share_open_findings(&self) {
+        let query = NodeQuery::Diagnose { is_report: true, open: self.local.open_findings() };
+        self.peers.ask(&query, read_diagnosis).await;
     }
 
     /// The findings about fraud, trunks, call quality and customers.
@@ -184,17 +195,34 @@ impl CdrReadings {
     }
 }
 
+fn read_diagnosis(reply: NodeReply) -> Option<Diagnosis> {
+    if let NodeReply::Diagnosis(diagnosis) = reply { Some(diagnosis) } else { None }
+}
+
+/// Adds `others` to `starts`. Of two start times of one finding, the earlier counts.
+fn merge_starts(starts: &mut FindingStarts, others: FindingStarts) {
+    for (id, since) in others {
+        if starts.get(&id).is_none_or(|known| since < *known) {
+            starts.insert(id, since);
+        }
+    }
+}
+
 impl LocalResponder {
+    fn open_findings(&self) -> FindingStarts {
+        self.finding_starts.lock().clone()
+    }
+
     pub(super) async fn answer_diagnose(&self, is_report: bool, open: FindingStarts) -> NodeReply {
         if is_report {
-            *self.finding_starts.lock() = Some(open);
+            *self.finding_starts.lock() = open;
         }
         NodeReply::Diagnosis(self.diagnose().await)
     }
 
     pub(super) async fn diagnose(&self) -> Diagnosis {
         let unclosed_period = self.unclosed_period.lock().clone();
-        let open = self.finding_starts.lock().clone().unwrap_or_default();
+        let open = self.open_findings();
         let (machine, parts) = (Arc::clone(&self.machine), Arc::clone(&self.parts));
         blocking(move || {
             let mut diagnosis = machine.diagnose(supervise::now().wall);

@@ -51,8 +51,8 @@ const NEWEST_CDRS_BUDGET: PageBudget = PageBudget { bytes: MAX_NODE_REPLY_PAGE_B
 pub(super) struct LocalResponder {
     /// Why this node, as the leader, cannot close a billing period.
     pub(super) unclosed_period: parking_lot::Mutex<Option<api::Finding>>,
-    /// The open findings as of the last report; `None` until this node has made or received one.
-    pub(super) finding_starts: parking_lot::Mutex<Option<crate::findings::FindingStarts>>,
+    /// The open findings as of the last report that this node has made or received.
+    pub(super) finding_starts: parking_lot::Mutex<crate::findings::FindingStarts>,
     /// The control plane that owns this responder, for its metrics.
     pub(super) control: OnceLock<std::sync::Weak<super::Control>>,
     pub(super) parts: Arc<Components>,

@@ -28,23 +28,31 @@ pub(in crate::live) fn service(control: &Arc<Control>) -> ServiceSpec {
 
 async fn report_findings(control: &Control) {
     let mut pause = FINDINGS_REPORT_INTERVAL;
+    // The incarnation in which this node made the last report. After a fence, another node may have made one.
+    let mut reporting_incarnation = None;
     loop {
         tokio::time::sleep(pause).await;
         if !reports_for_cluster(&control.parts) {
             control.finding_samples.lock().clear();
+            reporting_incarnation = None;
             continue;
+        }
+        let incarnation = Some(control.parts.cluster.incarnation());
+        if reporting_incarnation != incarnation {
+            control.adopt_open_findings().await;
+            reporting_incarnation = incarnation;
         }
         let began = Instant::now();
         let current = control.findings(FindingsPurpose::Report).await.findings;
         *control.finding_samples.lock() = findings::to_samples(&current);
         let urgent = current.iter().take_while(|finding| finding.severity != Severity::Notice).count();
         let tracked = &current[..urgent.min(MAX_TRACKED_FINDINGS)];
-        let previous = control.local.finding_starts.lock().clone().unwrap_or_default();
+        let previous = control.local.open_findings();
         let changes = to_events(&previous, tracked, &show_time(supervise::now().wall));
-        let is_stored = changes.is_empty() || publish_events(control, changes).await;
-        if is_stored {
+        if !changes.is_empty() && publish_events(control, changes).await {
             let start = |finding: &Finding| (finding.id.clone(), finding.since.clone().unwrap_or_default());
-            *control.local.finding_starts.lock() = Some(tracked.iter().map(start).collect());
+            *control.local.finding_starts.lock() = tracked.iter().map(start).collect();
+            control.share_open_findings().await;
         }
         pause = (began.elapsed() * PAUSE_PER_REPORT_TIME).clamp(FINDINGS_REPORT_INTERVAL, MAX_FINDINGS_REPORT_INTERVAL);
     }
