@@ -17,7 +17,7 @@ use crate::stored::{StoredExchange, WaitingCall};
 use crate::takeover::extension::Extension;
 use crate::takeover::format::{InviteSnapshot, SetupSnapshot, TransferSnapshot};
 use crate::takeover::reached_party::ReachedParty;
-use crate::transfer::progress;
+use crate::transfer::{progress, refused};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::{Flow, Message, MessageBuilder, Method};
@@ -55,6 +55,13 @@ impl InterruptedOperations {
     /// Rolls back the operations that were in progress at the checkpoint, on the node that wrote the checkpoint or on
     /// another.
     pub(crate) fn take_back(self, core: &mut CommonState, env: &NodeContextWithTime<'_>, place: RestoreLocation) {
+        if self.transfer.is_some() {
+            for out in self.invites.iter().filter(|out| !out.given_up) {
+                if let Ok(invite) = Message::parse(out.bytes.clone()) {
+                    refused::record_interrupted(core, env, out.side, out.attempt, &invite);
+                }
+            }
+        }
         // A transfer that is dialled again needs the channels of its cancelled INVITEs.
         let is_resumed = core.change.transfer.is_some() || core.programs.is_some();
         release_spare_egress(

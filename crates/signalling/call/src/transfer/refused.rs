@@ -1,15 +1,18 @@
-//! The CDR row of a transfer that fails without an attempt, and would otherwise leave no record of its reason.
+//! The CDR rows of transfers that would otherwise leave no record: one that fails without an attempt, and one whose
+//! attempt a takeover has interrupted.
 
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::event::IncomingRequest;
 use crate::effect::{CheckpointKind, Effect, MediaSide};
+use crate::identity::source::TrunkOrUser;
 use crate::record::{CallDirection, Destination, EndedBy};
 use crate::records::answered::ConnectedCall;
 use crate::records::charging::{CdrCalleeFields, EndCause};
 use crate::transfer::{blind, refer};
 use routing::Refusal;
 use sip::Message;
+use sip::uri::Uri;
 
 /// Beyond this many rows a refusal adds none, so that a party which repeats its REFER cannot fill the CDR log.
 const MAX_REFUSED_TRANSFER_CDR_ROWS: u32 = 100;
@@ -88,6 +91,35 @@ pub(crate) fn record_onward(
         },
         why,
     );
+}
+
+/// Writes the row of a transfer's `invite` to a trunk, which was unanswered when the call's previous node failed. The
+/// transferor is on `by`, and `attempt` holds the trunk's channel.
+pub(crate) fn record_interrupted(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    by: MediaSide,
+    attempt: u32,
+    invite: &Message,
+) {
+    let target = core.resources.acquired_target(attempt).filter(|target| !target.is_local_party());
+    let Some(trunk) = target.and_then(|target| target.trunk()).cloned() else { return };
+    let called_out = Uri::parse(invite.uri()).and_then(|uri| uri.user).unwrap_or_default();
+    let request = core.change.transfer.as_ref().and_then(|transfer| transfer.refer.clone());
+    let asked = request.and_then(|request| refer::read(core, env, by, &request).ok());
+    let number = asked.map(|asked| asked.number).unwrap_or_default();
+    let Some(caller) = blind::transferor(core, env, by, &number) else { return };
+    let trunk = TrunkOrUser::Trunk(trunk);
+    let callee = CdrCalleeFields {
+        trunk: trunk.trunk_name(),
+        account: trunk.account(),
+        called_out: called_out.into(),
+        call_id: invite.call_id().into(),
+        payer: Some(blind::payer(&caller)),
+        destination: Destination::new(&caller.called, CallDirection::Outbound),
+        ..CdrCalleeFields::default()
+    };
+    write(core, env, callee, &EndCause::new(487, 16, EndedBy::Switch, "repeated after takeover"));
 }
 
 fn write(core: &mut CommonState, env: &NodeContextWithTime<'_>, callee: CdrCalleeFields, why: &EndCause) {

@@ -483,6 +483,10 @@ fn a_transfer_under_way_is_dialled_again_and_its_result_reported() {
     assert!(world.agents[CAROL].seen.cancel.is_some(), "its INVITE is taken back\n{}", world.trace());
     assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking());
     assert!(text(&asked(&world, ALICE)).contains(SUCCESSOR) && text(&asked(&world, BOB)).contains(SUCCESSOR));
+    let interrupted = world.node.rows.iter().find(|row| &*row.reason == "repeated after takeover");
+    let interrupted = interrupted.expect("the first INVITE to the target has a row");
+    assert!(interrupted.called_out.ends_with("4930123456"), "{interrupted:?}");
+    assert!(!interrupted.egress_trunk.is_empty() && !interrupted.egress_call_id.is_empty(), "{interrupted:?}");
     end(world, BOB);
 }
 
