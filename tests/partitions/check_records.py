@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator
 from decimal import Decimal
+from itertools import pairwise
 from urllib.parse import unquote
 
 from clock import NEVER
@@ -11,8 +12,8 @@ from observations import Call, Packet, Problem
 from cluster import Row
 
 TOLERANCE_SECONDS = 2
-# How often a node looks whether the audio of a call has returned.
-AUDIO_WATCH_SECONDS = 0.5
+# A node counts a pause of this length as an interruption of the audio.
+SILENCE_SECONDS = 1
 
 
 def rows_of(call: Call, rows: list[Row]) -> list[Row]:
@@ -27,11 +28,11 @@ def corrected_seconds(row: Row, rows: list[Row]) -> float:
     return int(row["duration_ms"] or 0) / 1000
 
 
-def find_end_of_audio(audio: list[Packet]) -> float:
-    """The last two-way audio, unless it had returned only for a moment. The silence before that need not be billed."""
-    end = audio[-1].sent
-    earlier = [packet.sent for packet in audio if packet.sent < end - AUDIO_WATCH_SECONDS]
-    return earlier[-1] if earlier and end - earlier[-1] > TOLERANCE_SECONDS else end
+def count_audio_seconds(audio: list[Packet], answered: float) -> float:
+    """The time with two-way audio since the answer. Silence need not be billed, as in the simulation."""
+    sent = [packet.sent for packet in audio if packet.sent >= answered]
+    gaps = (later - earlier for earlier, later in pairwise(sent))
+    return sum(gap for gap in gaps if gap < SILENCE_SECONDS)
 
 
 def check_answered_leg(call: Call, sip_call_id: str, rows: list[Row]) -> Iterator[Problem]:
@@ -46,7 +47,7 @@ def check_answered_leg(call: Call, sip_call_id: str, rows: list[Row]) -> Iterato
         return
     billed = sum(corrected_seconds(row, rows) for row in own)
     # The switch's answer lies between the carrier's and the caller's, so each bound takes the one that is certain.
-    least = find_end_of_audio(audio) - max(legs[-1].answered, call.caller.answered) if audio else 0
+    least = count_audio_seconds(audio, max(legs[-1].answered, call.caller.answered)) if audio else 0
     most = sum(max(0, min(leg.ended, call.caller.ended) - leg.answered) for leg in legs)
     if billed < least - TOLERANCE_SECONDS:
         yield Problem("billed too little", f"{billed:.1f} s for {sip_call_id}, with audio for {least:.1f} s", call)
