@@ -138,6 +138,8 @@ impl Call {
             && !std::mem::replace(&mut watch.is_interrupted, true)
         {
             watch.last = ago(now, now.mono.since(began));
+            // The lease may have expired meanwhile.
+            self.note_lost_lease();
             self.stop_billing(cx, now);
             self.core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
@@ -154,6 +156,14 @@ impl Call {
     #[must_use]
     pub fn watches_audio(&self) -> bool {
         self.moving.is_some() || self.state.answered().and_then(ConnectedCall::audio_watch).is_some()
+    }
+
+    /// Whether this node relays the answered call, and has seen no interruption of its audio.
+    #[must_use]
+    pub fn carries_audio(&self) -> bool {
+        let Some(call) = self.state.answered() else { return false };
+        let is_interrupted = call.audio_watch().is_some_and(|watch| watch.is_interrupted);
+        self.is_relayed() && !is_interrupted
     }
 
     /// Whether the parties have shown that another node has taken the call over for good.

@@ -212,7 +212,10 @@ impl CallTurn<'_> {
             // A hangup ends the call and its billing on whichever node gets it, however long it has waited.
             Permission::Mute
                 if !self.slot.has_left()
-                    && matches!(&message, CallMessage::Sip { bytes, .. } if bytes.starts_with(b"BYE ")) => {}
+                    && matches!(&message, CallMessage::Sip { bytes, .. } if bytes.starts_with(b"BYE ")) =>
+            {
+                self.call.note_lost_lease();
+            }
             Permission::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Timer) => {
                 return self.arm(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
             }

@@ -155,6 +155,21 @@ fn open_row_ends_at_a_stall_until_the_audio_returns() {
 }
 
 #[test]
+fn hangup_long_after_a_stall_proves_only_a_lower_bound() {
+    let mut world = talking();
+    let stalled = world.now;
+    world.run_for(SECOND * 14);
+    let node = &mut world.node;
+    let cx = call::NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
+    assert!(node.calls[0].carries_audio());
+    node.calls[0].note_stall(&cx, world.now, stalled.mono);
+    assert!(!node.calls[0].carries_audio());
+    world.act(CALLEE, testkit::Agent::hang_up);
+    // With `bye`, the row would overrule that of a node which carried the call during the stall.
+    assert_ends(world, "ended_while_down", stalled.wall.0);
+}
+
+#[test]
 fn takeover_keeps_the_time_at_which_the_audio_stopped() {
     let mut world = talking();
     let last_audio = world.now.wall.0 - 2_000;
