@@ -386,7 +386,10 @@ fn submenu_keeps_its_position_and_digits_through_takeovers() {
     assert!(invite.get(Name::From).is_some_and(|from| from.contains("Agent") && from.contains("442071230001")));
     assert_eq!(invites(&world, ONE), 2, "{}", world.trace());
     talks_to(&mut world, ONE);
-    assert_eq!(rows(&world), [("menu:main", 200, "transferred"), ("one", 200, "bye")]);
+    assert_eq!(
+        rows(&world),
+        [("menu:main", 200, "transferred"), ("one", 487, "repeated after takeover"), ("one", 200, "bye")]
+    );
 }
 
 #[test]
