@@ -71,6 +71,12 @@ impl Call {
         self.core.id
     }
 
+    /// Whether one of the effects that have not been polled yet [dials](Effect::dials).
+    #[must_use]
+    pub fn has_queued_dial(&self) -> bool {
+        self.core.out.iter().any(Effect::dials)
+    }
+
     /// Processes one input.
     pub fn handle_input(&mut self, cx: &NodeContext<'_>, now: Now, input: Input) {
         let env = NodeContextWithTime::new(cx, now);

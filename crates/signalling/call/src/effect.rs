@@ -162,6 +162,13 @@ pub enum Effect {
 }
 
 impl Effect {
+    /// Whether it sends an INVITE that starts a dialog.
+    #[must_use]
+    pub fn dials(&self) -> bool {
+        matches!(self, Self::Send { outline, .. }
+            if outline.method == sip::Method::Invite && outline.code.is_none() && !outline.is_within)
+    }
+
     /// Whether this sends a final response other than 2xx to an INVITE.
     #[must_use]
     pub fn rejects_invite(&self) -> bool {

@@ -109,6 +109,8 @@ pub(crate) struct CallData {
     pub(super) keeps_credit: bool,
     /// The standby has been sent a checkpoint in which the caller has a dialog.
     pub(super) has_replicated_dialog: bool,
+    /// The next INVITE to a callee is on the disk already, with its provisional CDR row.
+    pub(super) has_stored_dial: bool,
     /// A callee's 487 that may be the work of another node.
     pub(super) held_cancellation: Option<Box<HeldCancellation>>,
     /// Set while the call may be given back.

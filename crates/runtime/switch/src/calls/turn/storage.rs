@@ -36,9 +36,14 @@ impl CallTurn<'_> {
             self.here.effects.account((self.slot, &mut self.memory.trace), now, record);
             return None;
         }
-        let dials = matches!(&effect, Effect::Send { outline, .. }
-            if outline.method == sip::Method::Invite && outline.code.is_none() && !outline.is_within);
-        if dials || matches!(effect, Effect::Checkpoint(CheckpointKind::SessionChanged)) {
+        if matches!(effect, Effect::Checkpoint(CheckpointKind::Inviting)) && self.call.has_queued_dial() {
+            // If the checkpoint is lost, the INVITE leaves after a timeout, by when the disk has synced this copy.
+            self.memory.has_stored_dial = self.store_teardown(now, None);
+        } else if effect.dials() {
+            if !std::mem::take(&mut self.memory.has_stored_dial) {
+                self.store_teardown(now, None);
+            }
+        } else if matches!(effect, Effect::Checkpoint(CheckpointKind::SessionChanged)) {
             self.store_teardown(now, None);
         }
         self.hold_trying(now, effect)
