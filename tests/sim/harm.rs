@@ -97,7 +97,7 @@ pub(crate) fn judge(calls: &BTreeMap<u64, PlacedCall>, timeline: &Timeline, rows
     judgement
 }
 
-/// The serial numbers of the answered calls that no disk and no standby had when their node died.
+/// The serial numbers of the calls that no disk and no standby had when their node died.
 pub(crate) fn find_calls_without_copy(calls: &BTreeMap<u64, PlacedCall>, timeline: &Timeline) -> BTreeSet<u64> {
     let lost = calls.iter().filter(|(_, call)| Case { call, timeline }.has_lost_disk_and_standby());
     lost.map(|(serial, _)| *serial).collect()
@@ -381,12 +381,18 @@ impl Case<'_> {
         if self.has_lost_copies(failure, until) { Some(Excuse::CopiesDestroyed) } else { None }
     }
 
-    /// Whether the call's node died in a disk stall that had begun before the answer, and its standby failed too.
+    /// Whether the call's node died in a disk stall, and its standby failed too. The stall had begun before the answer
+    /// or, if the caller never heard from the callee, before the call.
     fn has_lost_disk_and_standby(&self) -> bool {
-        let Some(first_move) = self.call.moves.first() else { return false };
-        let node = self.timeline.place(first_move.node);
+        let (node, since) = match self.call.moves.first() {
+            Some(first_move) if self.call.rang.is_some() || self.call.response.is_some() => {
+                (first_move.node, first_move.at)
+            }
+            _ => (self.call.dialled_by.unwrap_or(self.call.node), self.call.invited),
+        };
+        let node = self.timeline.place(node);
         let is_stalled = |world: &WorldState| world.nodes[node].is_up && world.nodes[node].is_disk_stalled;
-        let mut spans = self.timeline.during(first_move.at..Duration::MAX);
+        let mut spans = self.timeline.during(since..Duration::MAX);
         let Some(end) = spans.find(|span| !is_stalled(&span.world)) else { return false };
         let failure = Failure { node, at: end.period.start, is_death: true };
         !end.world.nodes[node].is_up
