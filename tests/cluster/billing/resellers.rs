@@ -5,7 +5,8 @@ use std::time::Duration;
 use tests::cdr::millionths;
 use tests::cluster::{ALPHA, CARRIER_PORT, row};
 use tests::process::wait_until;
-use tests::{Agent, Cluster, Lab, Node, Page, Tables};
+use tests::tables::Tables;
+use tests::{Agent, Cluster, Lab, Node, Page};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const CUSTOMER_HOSTS: [u8; 2] = [141, 142];
@@ -87,6 +88,6 @@ fn a_reseller_is_set_up_and_invited_as_the_guide_says() {
     for command in page.commands("Set up a reseller") {
         let (status, output) = node.cli(&Vec::from_iter(command.split_whitespace().skip(1)));
         assert_eq!(status, Some(0), "{command}: {output}");
-        assert!(output.contains("https://portal.north.example/"), "{command}: {output}");
+        assert!(output.contains("/welcome?code=nora:"), "{command}: {output}");
     }
 }
