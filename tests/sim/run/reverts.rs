@@ -11,6 +11,7 @@ use ledger::credit::Money;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::time::Duration;
+use tests::cdr::millionths;
 
 /// The other node is reachable when the voter starts.
 const REVERTED_VOTER_PLAN: &str = "reverted-voter";
@@ -23,8 +24,8 @@ pub(crate) const REVERT_PLANS: [&str; 2] = [REVERTED_VOTER_PLAN, DIVERGED_HISTOR
 const BEFORE_REVERT: &str = "before-revert";
 const AFTER_REVERT: &str = "after-revert";
 
-/// The leader goes on charging until it is asked for its report.
-const MAX_CHARGED_DURING_RESOLUTION_MICROS: f64 = 10_000.0;
+/// The balance of [`ACCOUNT`] in the tables.
+const OPENING_BALANCE_MICROS: i64 = 100_000_000_000;
 
 impl Run<'_> {
     pub(super) fn play_revert(&mut self, plan: &str, seed: u64) -> Verdict {
@@ -98,8 +99,7 @@ impl Run<'_> {
 
     /// Posts a payment and creates an account, both with this name.
     fn make_change(&mut self, place: usize, name: &str) -> Option<()> {
-        let amount = if name == BEFORE_REVERT { Money(500_000_000) } else { Money(7_000_000) };
-        let payment = self.start_payment(place, name, amount);
+        let payment = self.start_payment(place, name, payment_amount(name));
         if let Err(error) = self.finish(HEALTH_TIMEOUT, "the payment is confirmed", payment)? {
             self.faults.push(format!("the payment {name} has failed: {error}"));
         }
@@ -110,6 +110,7 @@ impl Run<'_> {
     /// Keeps this node's history. The result must list the other node's change, and its charges since the image.
     fn resolve(&mut self, place: usize, lost_change: &str, charged_in_image: i64) -> Option<()> {
         let charged_since = self.node(1 - place).charged(ACCOUNT) - charged_in_image;
+        let uncharged_balance = OPENING_BALANCE_MICROS + payment_amount(lost_change).0 - charged_in_image;
         let request = api::ResolveRequest { keep: self.fleet.seats[place].node.name.clone(), ..Default::default() };
         let node = self.node(place);
         let task = node.runtime().spawn(async move { node.control.resolve(request, Default::default()).await });
@@ -117,8 +118,7 @@ impl Run<'_> {
         let is_listed = |other: &api::ReplacedHistory| {
             other.revisions.iter().any(|revision| revision.changes.concat().contains(lost_change))
                 && other.payments.iter().map(|payment| &payment.reference).eq([lost_change])
-                && has_charges(other, charged_since)
-                && other.balances.iter().any(|balance| balance.account == ACCOUNT)
+                && has_charges(other, charged_since, uncharged_balance)
         };
         if !result.as_ref().is_ok_and(|resolution| resolution.others.iter().any(is_listed)) {
             self.faults.push(format!("{lost_change} is not listed in {result:?}"));
@@ -150,11 +150,18 @@ impl Run<'_> {
     }
 }
 
-fn has_charges(other: &api::ReplacedHistory, expected_micros: i64) -> bool {
+fn payment_amount(name: &str) -> Money {
+    if name == BEFORE_REVERT { Money(500_000_000) } else { Money(7_000_000) }
+}
+
+/// Whether the listed charges are those that the listed balance lacks. They may exceed `least_micros`, because a leader
+/// goes on charging until it is asked for its report.
+fn has_charges(other: &api::ReplacedHistory, least_micros: i64, uncharged_balance_micros: i64) -> bool {
     let Some(charges) = &other.call_charges else { return false };
+    let Some(balance) = other.balances.iter().find(|balance| balance.account == ACCOUNT) else { return false };
     let listed = charges.iter().find(|charges| charges.account == ACCOUNT);
-    let listed: f64 = listed.map_or(0.0, |charges| charges.amount.parse().expect("an amount"));
-    (0.0..MAX_CHARGED_DURING_RESOLUTION_MICROS).contains(&((listed * 1e6).round() - expected_micros as f64))
+    let listed = listed.map_or(0, |charges| millionths(&charges.amount));
+    listed >= least_micros && listed == uncharged_balance_micros - millionths(&balance.other)
 }
 
 fn has_account(node: &RunningNode, name: &str) -> bool {
