@@ -103,6 +103,8 @@ crate::enumerated! {
         Unclaimed,
         /// Another node has the call, and has not connected both parties.
         TakenElsewhere,
+        /// The same, while the parties' audio still flows through this node.
+        TakenWhileAudible,
         /// Another node has connected the call.
         ConnectedElsewhere,
         /// Another node has taken the call over, and it has ended there.

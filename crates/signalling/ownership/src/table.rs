@@ -207,9 +207,10 @@ fn departing(state: State, input: Input, is_leased: bool) -> Option<Transition> 
         (Leaving | LeavingEnded, Input::OfferRefused) => enter(Owner),
         (Leaving | LeavingEnded, Input::OfferUnanswered) => enter_and(state, Action::AskMembers),
         (Leaving | LeavingEnded, Input::OfferAccepted) => enter_and(HandedOver, Action::WatchHandover),
-        (HandedOver, Input::TakenElsewhere | Input::ConnectedElsewhere | Input::EndedElsewhere) => {
-            enter_and(Left, Action::Leave)
-        }
+        (
+            HandedOver,
+            Input::TakenElsewhere | Input::TakenWhileAudible | Input::ConnectedElsewhere | Input::EndedElsewhere,
+        ) => enter_and(Left, Action::Leave),
         (HandedOver, Input::Unclaimed) if is_leased => enter_and(Pinned, Action::Resume),
         (HandedOver, Input::Fenced | Input::Isolated) => enter(InDoubt),
         (HandedOver, Input::OwnerUnknown) => enter_and(Ceded, Action::Cede),

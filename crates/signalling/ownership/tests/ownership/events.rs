@@ -364,7 +364,14 @@ impl Cluster {
             return;
         }
         let is_abandoned = node.end.is_some() && self.nodes.iter().any(|other| other.is_fenced);
-        if let Some(input) = self.locate(index, false).input().or(is_abandoned.then_some(Input::OwnerUnknown)) {
+        let Some(input) = self.locate(index, false).input().or(is_abandoned.then_some(Input::OwnerUnknown)) else {
+            return;
+        };
+        let has_both_parties = self.parties.iter().all(|party| party.node == index && !party.has_left);
+        let is_audible = has_both_parties && node.end.is_none() && node.reaches == [true; 2];
+        if input == Input::TakenElsewhere && is_audible {
+            self.apply(index, Input::TakenWhileAudible);
+        } else {
             self.apply(index, input);
         }
     }

@@ -113,9 +113,9 @@ impl CallTurn<'_> {
     pub(super) fn on_ownership_message(&mut self, now: Now, message: OwnershipMessage) {
         match message {
             OwnershipMessage::Location { incarnation, .. } if incarnation != self.here.cluster.incarnation() => {}
-            // The other node has not moved the parties yet, and may bill only from when it has.
-            OwnershipMessage::Location { input: Input::TakenElsewhere, incarnation }
-                if self.slot.is_in_doubt(incarnation) && self.call.carries_audio() => {}
+            OwnershipMessage::Location { input: Input::TakenElsewhere, .. } if self.call.carries_audio() => {
+                self.apply_ownership(now, Input::TakenWhileAudible);
+            }
             OwnershipMessage::Input(input) | OwnershipMessage::Location { input, .. } => {
                 self.apply_ownership(now, input);
             }
