@@ -20,8 +20,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use trace::CallTakeoverReason;
 
-/// The jitter, in milliseconds, that spreads out the first re-INVITEs when several nodes take over one node's calls.
-const TAKEOVER_REINVITE_JITTER_MS: u64 = 40;
+/// The most jitter, in milliseconds, that spreads out the first re-INVITEs when several nodes take over one node's calls.
+const MAX_TAKEOVER_REINVITE_JITTER_MS: u64 = 40;
 /// The polling interval of the pacer, which limits the rate of takeover re-INVITEs.
 const TAKEOVER_PACER_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -149,11 +149,13 @@ impl Takeover {
             call.mark_tentative();
             slot.turn().memory.tentative = Some(Box::new(TentativeTakeover { origin, rows: Vec::new() }));
         }
+        // A few calls are no burst for their peers, and would only stay silent for longer.
+        let jitter_range_ms = MAX_TAKEOVER_REINVITE_JITTER_MS.min(self.queued_count() as u64 + 1);
         let requests = TakeoverRequests {
             call: id.call,
             peers: call.peers(),
             is_ringing: !call.is_answered(),
-            not_before: *since + Duration::from_millis(id.call % TAKEOVER_REINVITE_JITTER_MS),
+            not_before: *since + Duration::from_millis(id.call % jitter_range_ms),
         };
         let priority = if call.is_emergency() {
             TakeoverPriority::Emergency
