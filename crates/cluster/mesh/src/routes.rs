@@ -1,4 +1,5 @@
-//! Chooses the route for messages to each peer: the direct link, or through a third node while that link is down.
+//! Chooses the route for messages to each peer: the direct link, or through a third node while that link is down or
+//! loses many packets.
 //!
 //! Every heartbeat lists the members that its sender has a working link to. Only actor messages (parcels) are
 //! forwarded. Heartbeats, leases and Raft stay on direct links, so failure detection is not affected; leadership moves
@@ -16,6 +17,11 @@ pub(crate) const FORWARDING_MIN_PROTOCOL: u32 = 8;
 /// How long the direct link to a node must be unusable before messages are sent through a third node. If the node has
 /// died instead, all its links closed at once, and by this time no third node still reports a link to it.
 const INDIRECT_ROUTE_DELAY: Duration = CROSS_SITE_TIMING.suspect;
+/// A link that works again within this time is losing packets, and was not cut.
+const MAX_BRIEF_OUTAGE_TIME: Duration = Duration::from_secs(3);
+/// How long a detour is kept after such an outage. Heartbeats have their own connection, so they can flow again while
+/// TCP still backs off on the connection that carries checkpoints and requests for channels.
+const LOSSY_LINK_DETOUR_TIME: Duration = Duration::from_secs(10);
 
 /// The route to one peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -44,6 +50,8 @@ pub(crate) struct PeerRouteSelector {
     reaches: BTreeMap<NodeId, Vec<NodeId>>,
     /// When each direct link was last usable, and how long its peer had been silent by then.
     usable_at: BTreeMap<NodeId, (Instant, Duration)>,
+    /// Until when each link that has had a brief outage is avoided.
+    lossy_until: BTreeMap<NodeId, Instant>,
 }
 
 impl PeerRouteSelector {
@@ -72,14 +80,23 @@ impl PeerRouteSelector {
         };
         self.usable_at = links.iter().map(usable_at).collect();
         self.reaches.retain(|node, _| self.usable_at.contains_key(node));
-        let route = |link: &DirectLink| {
+        self.lossy_until.retain(|_, until| now < *until);
+        let mut routes = BTreeMap::new();
+        for link in links {
             let before = current.get(&link.node).copied().unwrap_or_default();
             let (at, silent) = self.usable_at[&link.node];
-            let is_cut = !link.is_usable && now.since(at) + silent >= INDIRECT_ROUTE_DELAY;
-            let via = if is_cut { self.detour(links, link.node, before.via) } else { None };
-            (link.node, PeerRoute { via, generation: before.generation + u64::from(via != before.via) })
-        };
-        links.iter().map(route).collect()
+            let outage = now.since(at) + silent;
+            let is_cut = !link.is_usable && outage >= INDIRECT_ROUTE_DELAY;
+            let is_avoided = is_cut || self.lossy_until.contains_key(&link.node);
+            let via = if is_avoided { self.detour(links, link.node, before.via) } else { None };
+            if via.is_none() || (is_cut && outage >= MAX_BRIEF_OUTAGE_TIME) {
+                self.lossy_until.remove(&link.node);
+            } else if is_cut {
+                self.lossy_until.insert(link.node, now + LOSSY_LINK_DETOUR_TIME);
+            }
+            routes.insert(link.node, PeerRoute { via, generation: before.generation + u64::from(via != before.via) });
+        }
+        routes
     }
 
     fn detour(&self, links: &[DirectLink], to: NodeId, current: Option<NodeId>) -> Option<NodeId> {
@@ -123,7 +140,30 @@ mod tests {
         assert_eq!(node.route_to_2(1600, &[3, 4]), (Some(4), 1), "the witness comes last");
         assert_eq!(node.route_to_2(1700, &[3]), (Some(3), 2));
         assert_eq!(node.route_to_2(1800, &[3, 4]), (Some(3), 2), "a working detour is kept");
-        assert_eq!(node.route_to_2(1900, &[2, 3, 4]), (None, 3));
+        assert_eq!(node.route_to_2(5000, &[3, 4]), (Some(3), 2));
+        assert_eq!(node.route_to_2(5100, &[2, 3, 4]), (None, 3));
+    }
+
+    #[test]
+    fn a_lossy_link_is_bypassed_until_it_has_been_stable() {
+        let mut node = Node::default();
+        node.router.heard(3, vec![1, 2]);
+        node.route_to_2(1000, &[2, 3]);
+        assert_eq!(node.route_to_2(1600, &[3]), (Some(3), 1));
+        assert_eq!(node.route_to_2(1700, &[2, 3]), (Some(3), 1), "only the heartbeats are known to have recovered");
+        assert_eq!(node.route_to_2(8000, &[2, 3]), (Some(3), 1));
+        assert_eq!(node.route_to_2(8600, &[3]), (Some(3), 1));
+        assert_eq!(node.route_to_2(18_500, &[2, 3]), (Some(3), 1), "each interruption prolongs the detour");
+        assert_eq!(node.route_to_2(18_600, &[2, 3]), (None, 2));
+    }
+
+    #[test]
+    fn a_lossy_link_is_used_when_its_detour_fails() {
+        let mut node = Node::default();
+        node.router.heard(3, vec![1, 2]);
+        node.route_to_2(1000, &[2, 3]);
+        node.route_to_2(1600, &[3]);
+        assert_eq!(node.route_to_2(1700, &[2]), (None, 2));
     }
 
     #[test]
