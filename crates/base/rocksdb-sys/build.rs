@@ -13,6 +13,8 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// Later versions removed some functions of the bindings. Tandem calls none of them, or the link would fail.
 const OLDEST_MAJOR_VERSION: u32 = 7;
+/// Tandem reads RocksDB's write-ahead log itself after a crash, and another major version may change that format.
+const TESTED_MAJOR_VERSIONS: [u32; 2] = [7, 9];
 
 fn main() -> Result<()> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
@@ -20,7 +22,14 @@ fn main() -> Result<()> {
     let include = PathBuf::from(setting("ROCKSDB_INCLUDE_DIR").unwrap_or_else(|| "/usr/include".into()));
     let version = include.join("rocksdb/version.h");
     println!("cargo:rerun-if-changed=build.rs");
-    if compile.is_none() && major_version(&version).is_some_and(|major| major >= OLDEST_MAJOR_VERSION) {
+    let installed = if compile.is_none() { major_version(&version) } else { None };
+    if let Some(major) = installed.filter(|major| *major >= OLDEST_MAJOR_VERSION) {
+        if !TESTED_MAJOR_VERSIONS.contains(&major) {
+            println!(
+                "cargo:warning=Tandem has not been tested with the installed RocksDB {major}, only with the major \
+                 versions {TESTED_MAJOR_VERSIONS:?}. Set ROCKSDB_COMPILE=1 to build a tested version instead."
+            );
+        }
         println!("cargo:rerun-if-changed={}", version.display());
         if let Some(directory) = library {
             println!("cargo:rustc-link-search=native={directory}");
@@ -48,13 +57,10 @@ fn compile_published(out: &Path) -> Result<()> {
     let project = out.join("published");
     fs::create_dir_all(&project)?;
     fs::write(project.join("lib.rs"), "")?;
-    fs::write(
-        project.join("Cargo.toml"),
-        "package = { name = 'published', version = '0.0.0', edition = '2021' }\nlib.path = 'lib.rs'\nworkspace = {}\n\
-         dependencies.librocksdb-sys = { version = '=0.10.0', features = ['snappy'] }\n",
-    )?;
+    fs::write(project.join("Cargo.toml"), include_str!("fallback.toml"))?;
+    fs::write(project.join("Cargo.lock"), include_str!("fallback.lock"))?;
     let status = Command::new(env::var("CARGO")?)
-        .args(["build", "--release", "--target", &env::var("TARGET")?, "--target-dir", "target"])
+        .args(["build", "--locked", "--release", "--target", &env::var("TARGET")?, "--target-dir", "target"])
         .current_dir(&project)
         // GCC 13 no longer includes this header implicitly.
         .env("CXXFLAGS", format!("{} -include cstdint", env::var("CXXFLAGS").unwrap_or_default()))
