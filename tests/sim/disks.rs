@@ -83,7 +83,7 @@ impl Disk {
 }
 
 fn image(of: &MemoryStorage) -> MemoryStorage {
-    let node = switch::MemoryStorage { tables: of.node.tables.image(), records: of.node.records.image() };
+    let node = switch::MemoryStorage { tables: of.node.tables.image(), records: of.node.records.boot_image() };
     MemoryStorage { node, history: of.history.image(), events: of.events.image() }
 }
 

@@ -131,7 +131,7 @@ impl NodeSlot {
         let seed = self.setup.seed.get().wrapping_mul(10_000).wrapping_add(self.number * 100 + incarnation);
         let (mut node, services) = self.start(self.options(seed)).await?;
         let (control, tree) = (Arc::clone(services.control()), node.tree().clone());
-        let parts = Arc::clone(node.parts());
+        let parts = Arc::clone(node.components());
         let mesh = parts.cluster.mesh().expect("it has one").clone();
         let running = RunningNode {
             mesh,
@@ -144,7 +144,7 @@ impl NodeSlot {
         self.running.replace(Some(running.clone()));
         clients::start(&self.setup.ledger, &running, seed, self.setup.stale_reads);
         tokio::task::spawn_local(Rc::clone(&self.setup.submissions).run(running));
-        let why = node.failed().await;
+        let why = node.wait_for_failure().await;
         Err(format!("{} has given up: {why:?}", self.node.name).into())
     }
 
@@ -246,19 +246,19 @@ impl RunningNode {
 
     /// A trunk's status on this node.
     pub(crate) fn standing(&self, trunk: &str) -> Option<TrunkStatus> {
-        self.parts.trunks.standings(&self.tables.view()).into_iter().find(|standing| &*standing.name == trunk)
+        self.parts.trunks.list_statuses(&self.tables.view()).into_iter().find(|standing| &*standing.name == trunk)
     }
 
     /// Channels of a trunk that are held by calls which may have ended with their node.
     pub(crate) fn unsure(&self, trunk: &str) -> u32 {
-        u32::try_from(self.parts.calls.unsure(trunk)).unwrap_or(u32::MAX)
+        u32::try_from(self.parts.calls.count_unconfirmed_channels(trunk)).unwrap_or(u32::MAX)
     }
 
     /// A phone's contacts on this node: none or one, unless something is wrong.
     pub(crate) fn contacts_of(&self, phone: &str) -> Vec<String> {
         let _entered = self.runtime.enter();
         let user = |aor: &str| sip::uri::Uri::parse(aor).and_then(|uri| uri.user.map(str::to_owned));
-        let known = self.parts.contacts.list(None, 1000, supervise::now(), |_| true);
+        let known = self.parts.contacts.list_aors(None, 1000, supervise::now(), |_| true);
         let of = known.into_iter().filter(|address| user(&address.aor).as_deref() == Some(phone));
         of.flat_map(|address| address.bindings).map(|binding| binding.contact).collect()
     }
@@ -266,13 +266,13 @@ impl RunningNode {
     /// Whether nothing of a call is left: no channel and no port.
     pub(crate) fn is_at_rest(&self, undecided: usize) -> bool {
         self.parts.relay.gauges().sessions == 0
-            && self.parts.calls.replicas() <= undecided
-            && self.parts.trunks.standings(&self.tables.view()).iter().all(|standing| standing.used == 0)
+            && self.parts.calls.stored_replica_count() <= undecided
+            && self.parts.trunks.list_statuses(&self.tables.view()).iter().all(|standing| standing.used == 0)
     }
 
     /// Whether all its records are in files.
     pub(crate) fn has_written(&self) -> bool {
-        self.parts.cdr.pending() == 0 && self.parts.cdr.observations_len() == 0
+        self.parts.cdr.unexported_row_count() == 0 && self.parts.cdr.observation_count() == 0
     }
 
     /// Makes a relay session emit an event.
@@ -295,8 +295,8 @@ impl RunningNode {
     pub(crate) fn hang_up(&self) {
         let calls = Arc::clone(&self.parts.calls);
         self.runtime.spawn(async move {
-            for call in calls.show(usize::MAX).await {
-                calls.hangup(call.id, "operator");
+            for call in calls.list_summaries(usize::MAX).await {
+                calls.hang_up_call(call.id, "operator");
             }
         });
     }

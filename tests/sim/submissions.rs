@@ -25,7 +25,7 @@ impl Submissions {
     pub(crate) async fn run(self: Rc<Self>, node: RunningNode) {
         loop {
             tokio::time::sleep(SUBMIT_INTERVAL).await;
-            if self.is_on.get() && node.parts.calls.carried() > 0 {
+            if self.is_on.get() && node.parts.calls.active_call_count() > 0 {
                 let number = self.count.replace(self.count.get() + 1);
                 tokio::join!(self.record(&node, format!("1.1.{number:x}")), self.mail(&node, format!("mail-{number}")));
             }
@@ -35,7 +35,10 @@ impl Submissions {
     async fn record(&self, node: &RunningNode, call: String) {
         let name = ObjectName::Audio(supervise::now().wall, 20);
         let object = StoredObject { call: call.clone(), name, content: vec![0xff; 320].into() };
-        assert!(node.parts.calls.recordings().expect("the store is open").put(object).await, "{call} is not stored");
+        assert!(
+            node.parts.calls.recording_storage().expect("the store is open").put(object).await,
+            "{call} is not stored"
+        );
         self.recordings.borrow_mut().push(call);
     }
 

@@ -142,9 +142,9 @@ impl Run<'_> {
             if !has_kept_account || !payments.iter().any(|payment| payment.reference == kept_change) {
                 self.faults.push(format!("node {place} has lost {kept_change}"));
             }
-            self.require("the node carries a call", |run| run.node(place).parts.calls.carried() > 0)?;
-            let next_row = self.node(place).parts.cdr.next_row();
-            self.require("its next CDR is charged", |run| run.node(place).parts.cdr.posted() > next_row)?;
+            self.require("the node carries a call", |run| run.node(place).parts.calls.active_call_count() > 0)?;
+            let next_row = self.node(place).parts.cdr.next_row_number();
+            self.require("its next CDR is charged", |run| run.node(place).parts.cdr.first_unposted_row() > next_row)?;
         }
         Some(())
     }

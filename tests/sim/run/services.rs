@@ -145,7 +145,7 @@ impl Run<'_> {
 }
 
 fn has_recording(node: &RunningNode, call: &str) -> bool {
-    let store = node.parts.calls.recordings().expect("the store is open");
+    let store = node.parts.calls.recording_storage().expect("the store is open");
     !at_once(store.names_here(call.to_owned())).expect("readable").is_empty()
 }
 

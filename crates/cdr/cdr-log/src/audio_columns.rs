@@ -3,7 +3,7 @@
 use call_record::{AudioLeg, AudioRecord};
 
 /// The side whose audio was missing, and for how many milliseconds; the longer time if both were silent.
-pub(crate) fn silence(audio: &AudioRecord) -> Option<(&'static str, u32)> {
+pub(crate) fn silent_side_and_time(audio: &AudioRecord) -> Option<(&'static str, u32)> {
     match [audio.caller?.silent_ms, audio.callee?.silent_ms] {
         [0, 0] => None,
         [ms, 0] => Some(("caller", ms)),
@@ -13,13 +13,13 @@ pub(crate) fn silence(audio: &AudioRecord) -> Option<(&'static str, u32)> {
 }
 
 /// The JSON of both legs; `None` if the callee was silent in a call without packet counts.
-pub(crate) fn legs(audio: &AudioRecord) -> Option<String> {
-    let legs = cdr::CallAudioStats { caller: leg(audio.caller?), callee: leg(audio.callee?) };
+pub(crate) fn legs_json(audio: &AudioRecord) -> Option<String> {
+    let legs = cdr::CallAudioStats { caller: to_leg_stats(audio.caller?), callee: to_leg_stats(audio.callee?) };
     (legs.callee.silent_ms == 0 || legs.caller.packets > 0 || legs.callee.packets > 0)
         .then(|| serde_json::to_string(&legs).ok())?
 }
 
-fn leg(stored: AudioLeg) -> cdr::LegAudioStats {
+fn to_leg_stats(stored: AudioLeg) -> cdr::LegAudioStats {
     let rounded = |figure: f32| (f64::from(figure) * 100.0).round() / 100.0;
     cdr::LegAudioStats {
         packets: stored.packets,

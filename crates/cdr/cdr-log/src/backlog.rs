@@ -53,7 +53,7 @@ struct ReplicationBacklogEntry {
 }
 
 impl ReplicationBacklogEntry {
-    fn is_young(&self, now: Instant) -> bool {
+    fn is_within_timeout(&self, now: Instant) -> bool {
         now.since(self.at) < REPLICATION_TIMEOUT
     }
 }
@@ -67,80 +67,84 @@ impl ReplicationBacklog {
     }
 
     /// Adds a log entry to the backlog if it changes rows.
-    pub(crate) fn note(&mut self, entry: &Bytes, changes: &[KeyValueOp]) {
+    pub(crate) fn add_entry(&mut self, entry: &Bytes, changes: &[KeyValueOp]) {
         if matches!(self.stage, ReplicaStage::NoNode | ReplicaStage::Torn)
-            || !changes.iter().any(KeyValueOp::is_of_rows)
+            || !changes.iter().any(KeyValueOp::changes_replicated_rows)
         {
             return;
         }
-        let mut finished = changes.iter().filter_map(KeyValueOp::finished).map(|(number, _)| number);
+        let mut finished = changes.iter().filter_map(KeyValueOp::finished_row).map(|(number, _)| number);
         let rows = finished.next().map(|first| (first, 1 + finished.count() as u64));
         let now = supervise::now().mono;
         self.bytes += entry.len();
         self.entries.push_back(ReplicationBacklogEntry { entry: entry.clone(), rows, at: now });
         if self.entries.len() > MAX_UNREPLICATED_CHANGES || self.bytes > MAX_UNREPLICATED_BYTES {
             metrics::counter!("tandem_queue_full_total", "queue" => "records").increment(1);
-            self.empty(ReplicaStage::Torn);
+            self.clear_and_enter_state(ReplicaStage::Torn);
             self.since.get_or_insert(now);
         }
     }
 
-    fn empty(&mut self, stage: ReplicaStage) {
+    fn clear_and_enter_state(&mut self, stage: ReplicaStage) {
         self.stage = stage;
         self.entries.clear();
         self.bytes = 0;
     }
 
-    fn is_lacking_for_long(&self, now: Instant) -> bool {
+    fn has_lacked_replica_for_long(&self, now: Instant) -> bool {
         self.since.is_none_or(|since| now.since(since) >= REPLICATION_TIMEOUT)
     }
 
     /// Starts rebuilding the replica from this point.
-    pub(crate) fn begin(&mut self) {
-        self.empty(ReplicaStage::Copying);
+    pub(crate) fn begin_rebuild(&mut self) {
+        self.clear_and_enter_state(ReplicaStage::Copying);
         self.since.get_or_insert(supervise::now().mono);
         self.has_others = true;
     }
 
     /// Marks the initial transfer as complete.
-    pub(crate) fn follow(&mut self) {
+    pub(crate) fn mark_transfer_complete(&mut self) {
         if self.stage == ReplicaStage::Copying {
-            (self.stage, self.since) = (ReplicaStage::Following, None);
+            self.stage = ReplicaStage::Following;
+            self.since = None;
         }
     }
 
     /// Records that no node is available to hold the CDR replica.
-    pub(crate) fn stop(&mut self, has_others: bool) {
-        self.empty(ReplicaStage::NoNode);
+    pub(crate) fn note_no_holder(&mut self, has_others: bool) {
+        self.clear_and_enter_state(ReplicaStage::NoNode);
         self.has_others = has_others;
         self.since = has_others.then(|| self.since.unwrap_or_else(|| supervise::now().mono));
     }
 
     /// Whether other nodes exist, so that a replica is expected.
-    pub(crate) const fn has_others(&self) -> bool {
+    pub(crate) const fn expects_replica(&self) -> bool {
         self.has_others
     }
 
     /// Whether the replica must be rebuilt.
-    pub(crate) fn is_torn(&self) -> bool {
+    pub(crate) fn needs_rebuild(&self) -> bool {
         self.stage == ReplicaStage::Torn
     }
 
     /// Returns about `limit` bytes of the oldest changes, their entry count, and whether more remain.
-    pub(crate) fn batch(&self, limit: usize) -> (Vec<KeyValueOp>, usize, bool) {
-        let (mut changes, mut bytes, mut count) = (Vec::new(), 0, 0);
+    pub(crate) fn oldest_batch(&self, limit: usize) -> (Vec<KeyValueOp>, usize, bool) {
+        let mut changes = Vec::new();
+        let mut bytes = 0;
+        let mut count = 0;
         for entry in self.entries.iter().take_while(|_| self.stage == ReplicaStage::Following) {
             if bytes >= limit {
                 break;
             }
-            changes.extend(log::changes(&entry.entry).into_iter().filter(KeyValueOp::is_of_rows));
-            (bytes, count) = (bytes + entry.entry.len(), count + 1);
+            changes.extend(log::changes_of_entry(&entry.entry).into_iter().filter(KeyValueOp::changes_replicated_rows));
+            bytes += entry.entry.len();
+            count += 1;
         }
         (without_overwritten(changes), count, bytes >= limit && count < self.entries.len())
     }
 
     /// Drops the oldest `count` entries, which the replica has confirmed.
-    pub(crate) fn confirm(&mut self, count: usize) {
+    pub(crate) fn drop_confirmed(&mut self, count: usize) {
         // The confirmation does not apply if the backlog was reset meanwhile.
         if self.stage == ReplicaStage::Following {
             self.bytes -= self.entries.drain(..count).map(|entry| entry.entry.len()).sum::<usize>();
@@ -148,26 +152,26 @@ impl ReplicationBacklog {
     }
 
     /// Whether there is a replica that lacks at most the latest changes.
-    pub(crate) fn is_following(&self) -> bool {
+    pub(crate) fn is_replica_following(&self) -> bool {
         self.stage == ReplicaStage::Following
     }
 
     /// Whether the replica is fully up to date.
-    pub(crate) fn is_complete(&self) -> bool {
+    pub(crate) fn is_replica_up_to_date(&self) -> bool {
         self.stage == ReplicaStage::Following && self.entries.is_empty()
     }
 
     /// The first row that may not be exported yet, because it is still waiting for replication.
-    pub(crate) fn bound(&self, now: Instant) -> u64 {
-        if self.stage != ReplicaStage::Following && !self.is_lacking_for_long(now) {
+    pub(crate) fn first_unexportable_row(&self, now: Instant) -> u64 {
+        if self.stage != ReplicaStage::Following && !self.has_lacked_replica_for_long(now) {
             return 0;
         }
-        let young = self.entries.iter().filter(|entry| entry.is_young(now)).find_map(|entry| entry.rows);
+        let young = self.entries.iter().filter(|entry| entry.is_within_timeout(now)).find_map(|entry| entry.rows);
         young.map_or(u64::MAX, |(first, _)| first)
     }
 
     /// The first row not known to be replicated.
-    pub(crate) fn confirmed(&self) -> u64 {
+    pub(crate) fn first_unreplicated_row(&self) -> u64 {
         match self.stage {
             ReplicaStage::NoNode if !self.has_others => u64::MAX,
             ReplicaStage::NoNode | ReplicaStage::Torn | ReplicaStage::Copying => 0,
@@ -179,7 +183,7 @@ impl ReplicationBacklog {
 
     /// Returns how many of the `pending` (not yet exported) CDR rows have no replica, and how long replication has been
     /// behind.
-    pub(crate) fn lack(&self, pending: u64, now: Instant) -> (u64, Duration) {
+    pub(crate) fn unreplicated_rows_and_lag(&self, pending: u64, now: Instant) -> (u64, Duration) {
         if self.stage != ReplicaStage::Following {
             let lacking = if self.has_others { pending } else { 0 };
             // Report the duration even when all rows are exported; a periodic scrape could otherwise always hit that
@@ -222,16 +226,16 @@ mod tests {
         fn new() -> Self {
             let folder = SegmentDir::Memory(MemoryFolder::default());
             let mut log = Log::open(&folder, std::sync::Arc::default()).expect("empty");
-            let file = folder.create(1, 0).expect("memory");
-            file.write(SEGMENT_HEADER).expect("memory");
-            log.begin(1, file, SegmentInfo::default(), 0);
+            let file = folder.create_segment(1, 0).expect("memory");
+            file.append_bytes(SEGMENT_HEADER).expect("memory");
+            log.activate_segment(1, file, SegmentInfo::default(), 0);
             Self(log)
         }
 
         fn put(&mut self, lag: &mut ReplicationBacklog, row: u64) {
             let mut batch = KeyValueBatch::default();
             batch.put(row_key(row), [0; 100]);
-            self.0.append(batch, |entry, changes| lag.note(entry, changes)).expect("memory");
+            self.0.append_batch(batch, |entry, changes| lag.add_entry(entry, changes)).expect("memory");
         }
     }
 
@@ -241,51 +245,90 @@ mod tests {
 
     #[test]
     fn a_row_waits_for_its_replica_until_the_timeout() {
-        let (mut lag, mut log) = (ReplicationBacklog::new(false), TestLog::new());
-        assert!(lag.is_torn());
+        let mut lag = ReplicationBacklog::new(false);
+        let mut log = TestLog::new();
+        assert!(lag.needs_rebuild());
         log.put(&mut lag, 1);
-        assert_eq!((lag.bound(later(0)), lag.bound(later(2_100)), lag.confirmed()), (0, u64::MAX, 0));
-        lag.begin();
+        assert_eq!(
+            (
+                lag.first_unexportable_row(later(0)),
+                lag.first_unexportable_row(later(2_100)),
+                lag.first_unreplicated_row()
+            ),
+            (0, u64::MAX, 0)
+        );
+        lag.begin_rebuild();
         log.put(&mut lag, 2);
-        assert_eq!(lag.batch(1_000).1, 0, "what is older than the copy comes first");
-        lag.follow();
+        assert_eq!(lag.oldest_batch(1_000).1, 0, "what is older than the copy comes first");
+        lag.mark_transfer_complete();
         log.put(&mut lag, 3);
-        assert_eq!((lag.bound(later(0)), lag.confirmed()), (2, 2));
-        let (changes, count, is_cut) = lag.batch(1);
+        assert_eq!((lag.first_unexportable_row(later(0)), lag.first_unreplicated_row()), (2, 2));
+        let (changes, count, is_cut) = lag.oldest_batch(1);
         assert_eq!((changes.len(), count, is_cut), (1, 1, true));
-        lag.confirm(1);
-        assert_eq!((lag.bound(later(0)), lag.bound(later(2_100)), lag.confirmed()), (3, u64::MAX, 3));
-        assert_eq!(lag.lack(9, later(0)).0, 1);
-        assert_eq!((lag.batch(1).1, lag.batch(1).2), (1, false), "whoever is given all of it may wait for more");
-        lag.confirm(lag.batch(1_000).1);
-        assert_eq!((lag.bound(later(0)), lag.confirmed(), lag.lack(9, later(0)).0), (u64::MAX, u64::MAX, 0));
+        lag.drop_confirmed(1);
+        assert_eq!(
+            (
+                lag.first_unexportable_row(later(0)),
+                lag.first_unexportable_row(later(2_100)),
+                lag.first_unreplicated_row()
+            ),
+            (3, u64::MAX, 3)
+        );
+        assert_eq!(lag.unreplicated_rows_and_lag(9, later(0)).0, 1);
+        assert_eq!(
+            (lag.oldest_batch(1).1, lag.oldest_batch(1).2),
+            (1, false),
+            "whoever is given all of it may wait for more"
+        );
+        lag.drop_confirmed(lag.oldest_batch(1_000).1);
+        assert_eq!(
+            (
+                lag.first_unexportable_row(later(0)),
+                lag.first_unreplicated_row(),
+                lag.unreplicated_rows_and_lag(9, later(0)).0
+            ),
+            (u64::MAX, u64::MAX, 0)
+        );
     }
 
     #[test]
     fn rows_without_a_replica_node_wait_briefly_and_count_as_unreplicated() {
-        let (mut lag, mut log) = (ReplicationBacklog::new(false), TestLog::new());
-        lag.stop(true);
+        let mut lag = ReplicationBacklog::new(false);
+        let mut log = TestLog::new();
+        lag.note_no_holder(true);
         log.put(&mut lag, 1);
-        assert_eq!((lag.bound(later(0)), lag.confirmed(), lag.lack(1, later(0)).0), (0, 0, 1));
-        assert_eq!(lag.bound(later(2_100)), u64::MAX);
-        lag.stop(false);
-        let alone = (lag.bound(later(0)), lag.confirmed(), lag.lack(1, later(0)).0);
+        assert_eq!(
+            (
+                lag.first_unexportable_row(later(0)),
+                lag.first_unreplicated_row(),
+                lag.unreplicated_rows_and_lag(1, later(0)).0
+            ),
+            (0, 0, 1)
+        );
+        assert_eq!(lag.first_unexportable_row(later(2_100)), u64::MAX);
+        lag.note_no_holder(false);
+        let alone = (
+            lag.first_unexportable_row(later(0)),
+            lag.first_unreplicated_row(),
+            lag.unreplicated_rows_and_lag(1, later(0)).0,
+        );
         assert_eq!(alone, (u64::MAX, u64::MAX, 0), "a cluster of one lacks nothing");
     }
 
     #[test]
     fn backlog_overflow_invalidates_the_replica_and_a_late_ack_confirms_nothing() {
-        let (mut lag, mut log) = (ReplicationBacklog::new(false), TestLog::new());
-        lag.begin();
-        lag.follow();
+        let mut lag = ReplicationBacklog::new(false);
+        let mut log = TestLog::new();
+        lag.begin_rebuild();
+        lag.mark_transfer_complete();
         log.put(&mut lag, 0);
-        let (_, sent, _) = lag.batch(1_000);
+        let (_, sent, _) = lag.oldest_batch(1_000);
         (1..=MAX_UNREPLICATED_CHANGES as u64).for_each(|row| log.put(&mut lag, row));
-        assert!(lag.is_torn());
-        lag.confirm(sent);
-        assert_eq!(lag.confirmed(), 0);
-        lag.begin();
-        lag.follow();
-        assert_eq!((lag.batch(1_000).1, lag.confirmed()), (0, u64::MAX));
+        assert!(lag.needs_rebuild());
+        lag.drop_confirmed(sent);
+        assert_eq!(lag.first_unreplicated_row(), 0);
+        lag.begin_rebuild();
+        lag.mark_transfer_complete();
+        assert_eq!((lag.oldest_batch(1_000).1, lag.first_unreplicated_row()), (0, u64::MAX));
     }
 }

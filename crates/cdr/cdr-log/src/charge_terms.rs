@@ -6,7 +6,7 @@ use rating::Tariff;
 use schema::Prefix;
 
 /// `None` for a call that an older release answered.
-pub(crate) fn of(row: &CdrRow, tariff: &Tariff) -> Option<ChargeTerms> {
+pub(crate) fn terms_of_row(row: &CdrRow, tariff: &Tariff) -> Option<ChargeTerms> {
     let basis = tariff.basis?;
     let called = row.extension.destination.and_then(|it| it.number()).map(schema::E164::digits);
     let caller = row.caller_in.trim_start_matches('+').parse::<Prefix>().ok();
@@ -30,7 +30,7 @@ pub(crate) fn of(row: &CdrRow, tariff: &Tariff) -> Option<ChargeTerms> {
 }
 
 /// The value of the column `sell_terms` or `buy_terms`.
-pub(crate) fn written(row: &CdrRow, tariff: Option<&Tariff>) -> String {
-    let terms = tariff.and_then(|tariff| of(row, tariff)).filter(|terms| *terms != ChargeTerms::default());
+pub(crate) fn format_terms(row: &CdrRow, tariff: Option<&Tariff>) -> String {
+    let terms = tariff.and_then(|tariff| terms_of_row(row, tariff)).filter(|terms| *terms != ChargeTerms::default());
     terms.and_then(|terms| serde_json::to_string(&terms).ok()).unwrap_or_default()
 }

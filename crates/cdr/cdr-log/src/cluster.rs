@@ -12,25 +12,25 @@ use std::time::Duration;
 /// Access to cluster membership, other nodes and call state.
 pub trait ClusterAccess: Send + Sync + 'static {
     /// This node's ID.
-    fn me(&self) -> NodeId;
+    fn own_node_id(&self) -> NodeId;
 
     /// This node's incarnation, which identifies its current period of membership; 0 until known.
     fn incarnation(&self) -> u64;
 
     /// The replicated members and shards.
-    fn replicated(&self) -> Arc<placement::Cluster>;
+    fn replicated_state(&self) -> Arc<placement::Cluster>;
 
     /// Whether this node has finished joining the cluster.
-    fn is_settled(&self) -> bool;
+    fn has_finished_starting(&self) -> bool;
 
     /// The other nodes that are currently reachable.
-    fn peers(&self) -> Vec<Peer>;
+    fn reachable_peers(&self) -> Vec<Peer>;
 
-    /// The newest encoding of queries that a node is known to read.
-    fn encoding(&self, node: NodeId) -> proto::BodyEncoding;
+    /// The encoding of queries for a node: the legacy one only if the node is known to need it.
+    fn body_encoding_for(&self, node: NodeId) -> proto::BodyEncoding;
 
-    /// Sends a query to another node, which responds through [`Handle::receive`](crate::Handle::receive).
-    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> PeerResponseFuture<'_>;
+    /// Sends a query to another node, which responds through [`Handle::receive_message`](crate::Handle::receive_message).
+    fn ask_node(&self, node: NodeId, question: Bytes, timeout: Duration) -> PeerResponseFuture<'_>;
 
     /// Which of these calls this node has taken over or may still take over.
     fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims;

@@ -15,7 +15,8 @@ pub fn csv_cell(text: &str) -> Cow<'_, str> {
     if text.bytes().all(is_plain) && !text.starts_with(['=', '+', '-', '@', ' ', '"']) || is_number(text) {
         return Cow::Borrowed(text);
     }
-    let (mut safe, mut is_start) = (String::with_capacity(text.len() + 8), true);
+    let mut safe = String::with_capacity(text.len() + 8);
+    let mut is_start = true;
     for sign in text.chars() {
         if sign.is_control() || matches!(sign, '\u{2028}' | '\u{2029}') || is_start && FORMULA_PREFIXES.contains(&sign)
         {

@@ -11,6 +11,6 @@ pub enum Error {
     Spawn(#[from] ractor::SpawnErr),
 }
 
-pub(crate) fn failed(error: impl std::fmt::Display) -> Error {
+pub(crate) fn storage_error(error: impl std::fmt::Display) -> Error {
     Error::Storage(error.to_string())
 }

@@ -8,103 +8,34 @@ use crate::csv_cell::csv_cell;
 use crate::csv_file::COLUMNS;
 use crate::other_charges::{self, OtherCharge};
 use crate::read::{Filter, RowByColumnName};
-use cdr::{Cdr, Column};
+use cdr::{Cdr, Column, ColumnAudience, ColumnTopic};
 use rating::ChargeRole;
 use rust_decimal::Decimal;
 
-/// Columns that reveal nothing about the other party of a call.
-const COMMON_EXPORT_COLUMNS: [&str; 12] = [
-    "id",
-    "call_id",
-    "started",
-    "ringing",
-    "answered",
-    "ended",
-    "duration_ms",
-    "sip_code",
-    "q850",
-    "ended_by",
-    "corrects",
-    "corrected_duration_ms",
-];
-/// The CDR columns that a customer's export has in addition to `COMMON_EXPORT_COLUMNS`. This is an allowlist, so that a
-/// new column stays hidden from customers until it is added here.
-const CUSTOMER_EXPORT_COLUMNS: [&str; 17] = [
-    "billed_seconds",
-    "ingress_trunk",
-    "ingress_account",
-    "caller_in",
-    "called_in",
-    "called_out",
-    "sell_rate",
-    "sell_amount",
-    "currency",
-    "ingress_call_id",
-    "destination",
-    "sell_prefix",
-    "payer",
-    "other_charges",
-    "payer_role",
-    "sell_increments",
-    "sell_connect_fee",
-];
-/// The CDR columns that a carrier's export has in addition to `COMMON_EXPORT_COLUMNS`.
-const CARRIER_EXPORT_COLUMNS: [&str; 13] = [
-    "egress_trunk",
-    "caller_out",
-    "called_out",
-    "buy_rate",
-    "buy_amount",
-    "egress_call_id",
-    "buy_billed_seconds",
-    "buy_currency",
-    "buy_prefix",
-    "buy_destination",
-    "called_e164",
-    "buy_increments",
-    "buy_connect_fee",
-];
-/// The ingress columns, which are hidden for a call that the customer forwarded. They describe a carrier or another
-/// customer, and may include a withheld number.
-const INGRESS_COLUMNS: [&str; 4] = ["ingress_trunk", "ingress_account", "caller_in", "ingress_call_id"];
-const SELL_COLUMNS: [&str; 11] = [
-    "sell_deck",
-    "sell_terms",
-    "sell_rate",
-    "sell_amount",
-    "currency",
-    "sell_prefix",
-    "sell_destination",
-    "sell_increments",
-    "sell_connect_fee",
-    "exchange_rate",
-    "profit",
-];
-const BUY_COLUMNS: [&str; 12] = [
-    "buy_deck",
-    "buy_terms",
-    "buy_rate",
-    "buy_amount",
-    "buy_billed_seconds",
-    "buy_currency",
-    "buy_prefix",
-    "buy_destination",
-    "buy_increments",
-    "buy_connect_fee",
-    "exchange_rate",
-    "profit",
-];
-
 /// The columns of an export with this filter, in the order of the files.
 #[must_use]
-pub fn columns(filter: &Filter) -> Vec<&'static str> {
+pub fn export_columns(filter: &Filter) -> Vec<&'static str> {
     COLUMNS.into_iter().filter(|column| has_column(filter, column)).collect()
 }
 
-fn has_column(filter: &Filter, column: &str) -> bool {
-    COMMON_EXPORT_COLUMNS.contains(&column)
-        || (filter.payer.is_none() || CUSTOMER_EXPORT_COLUMNS.contains(&column))
-            && (filter.carrier.is_none() || CARRIER_EXPORT_COLUMNS.contains(&column))
+/// A column of a later release is shown only to the provider.
+fn audience_of(name: &str) -> ColumnAudience {
+    Column::named(name).map_or(ColumnAudience::Provider, Column::audience)
+}
+
+fn has_column(filter: &Filter, name: &str) -> bool {
+    let is_for_customer = filter.payer.is_some();
+    let is_for_carrier = filter.carrier.is_some();
+    match audience_of(name) {
+        ColumnAudience::Provider => !is_for_customer && !is_for_carrier,
+        ColumnAudience::Customer => !is_for_carrier,
+        ColumnAudience::Carrier => !is_for_customer,
+        ColumnAudience::CustomerAndCarrier | ColumnAudience::AnyParty => true,
+    }
+}
+
+fn columns_about(topics: &[ColumnTopic]) -> impl Iterator<Item = &'static str> {
+    Column::ALL.into_iter().filter(|column| topics.contains(&column.topic())).map(Column::name)
 }
 
 /// Moves an account's entries of `other_charges` into the sell columns, so that `sell_amount` is all that it paid for
@@ -168,7 +99,7 @@ fn sold_charge(row: &RowByColumnName) -> OtherCharge {
 
 /// The row as an export with this filter shows it; `None` if it belongs to another payer or carrier.
 #[must_use]
-pub fn row(filter: &Filter, mut row: RowByColumnName) -> Option<RowByColumnName> {
+pub fn export_row(filter: &Filter, mut row: RowByColumnName) -> Option<RowByColumnName> {
     if let Some(account) = filter.payer.as_ref().or(filter.account.as_ref()) {
         show_charges_of(account, &mut row, filter.payer.is_some());
     }
@@ -180,15 +111,15 @@ pub fn row(filter: &Filter, mut row: RowByColumnName) -> Option<RowByColumnName>
     let caller_pays = value("payer") == value("ingress_account");
     let mut hidden = Vec::new();
     if differs(&filter.account, "payer") {
-        hidden.extend(SELL_COLUMNS);
+        hidden.extend(columns_about(&[ColumnTopic::SellPrice, ColumnTopic::Margin]));
     }
     // Include the buy cost only if the trunk's account is also the one that paid for the call.
     if differs(&filter.trunk, "egress_trunk") && (!caller_pays || value("sell_amount").is_empty()) {
-        hidden.extend(BUY_COLUMNS);
+        hidden.extend(columns_about(&[ColumnTopic::BuyPrice, ColumnTopic::Margin]));
     }
     if filter.payer.is_some() {
         if !caller_pays {
-            hidden.extend(INGRESS_COLUMNS);
+            hidden.extend(columns_about(&[ColumnTopic::Ingress]));
         }
         // The name then comes from the carrier's deck. Rows of older releases lack the column that tells.
         if row.get("sell_destination").is_some_and(String::is_empty) {
@@ -282,7 +213,7 @@ fn resold_call_fields(reseller: &str, row: &Cdr) -> Vec<(&'static str, String)> 
 
 fn own_side(account: &str, mut columns: RowByColumnName, is_incoming: bool) -> Option<RowByColumnName> {
     let filter = Filter { payer: Some(account.to_owned()), ..Filter::default() };
-    if let Some(charged) = row(&filter, columns.clone()) {
+    if let Some(charged) = export_row(&filter, columns.clone()) {
         return Some(charged);
     }
     let is = |column: &str, value: &str| columns.get(column).is_some_and(|found| found == value);
@@ -297,7 +228,7 @@ fn own_side(account: &str, mut columns: RowByColumnName, is_incoming: bool) -> O
         return None;
     };
     columns.retain(|column, _| has_column(&filter, column));
-    let is_shown = |column: &str| COMMON_EXPORT_COLUMNS.contains(&column) || own.contains(&column);
+    let is_shown = |column: &str| audience_of(column) == ColumnAudience::AnyParty || own.contains(&column);
     columns.iter_mut().filter(|(column, _)| !is_shown(column)).for_each(|(_, value)| value.clear());
     Some(columns)
 }

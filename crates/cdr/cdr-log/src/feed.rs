@@ -1,13 +1,13 @@
 //! Feeds a [`Sink`] from the CDR log, on its own thread and with its own cursor, so that a sink that is down or slow
 //! affects neither calls nor other sinks.
 
-use crate::csv_file::CsvRowBuffers;
+use crate::csv_row::CsvRowBuffers;
 use crate::error::Error;
 use crate::finished_row::OriginNode;
 use crate::outbox::Outbox;
 use crate::outbox::reader::ReaderCursor;
 use crate::rejected::RejectedRowsFile;
-use crate::{Handle, count};
+use crate::{Handle, to_gauge_value};
 use cdr::{Cdr, RejectedRow, Sink};
 use parking_lot::Mutex;
 use primitives::backoff::Backoff;
@@ -60,18 +60,19 @@ impl SinkFeedHandle {
 
 impl SinkFeedProgress {
     /// Publishes the lag. The feed's own thread cannot, because it may be blocked in its sink.
-    pub(crate) fn publish(&self, outbox: &Outbox) {
+    pub(crate) fn publish_lag(&self, outbox: &Outbox) {
         let (cursor, complete_until) = *self.position.lock();
         let (rows, unreplicated) = {
-            let state = outbox.state();
-            (state.log.next_row().saturating_sub(cursor), state.beyond_replica(cursor))
+            let state = outbox.lock_state();
+            (state.log.next_row_number().saturating_sub(cursor), state.count_rows_beyond_replica(cursor))
         };
         self.lag_rows.store(rows, Ordering::Relaxed);
         let behind = supervise::now().wall.0.saturating_sub(complete_until.unwrap_or(self.started).0);
-        let seconds = if rows == 0 { 0.0 } else { count(behind) / 1_000.0 };
-        metrics::gauge!("tandem_cdr_sink_lag_rows", "sink" => self.name.clone()).set(count(rows));
+        let seconds = if rows == 0 { 0.0 } else { to_gauge_value(behind) / 1_000.0 };
+        metrics::gauge!("tandem_cdr_sink_lag_rows", "sink" => self.name.clone()).set(to_gauge_value(rows));
         metrics::gauge!("tandem_cdr_sink_lag_seconds", "sink" => self.name.clone()).set(seconds);
-        metrics::gauge!("tandem_cdr_sink_unreplicated_rows", "sink" => self.name.clone()).set(count(unreplicated));
+        metrics::gauge!("tandem_cdr_sink_unreplicated_rows", "sink" => self.name.clone())
+            .set(to_gauge_value(unreplicated));
     }
 }
 
@@ -82,20 +83,24 @@ impl Handle {
     ///
     /// # Errors
     /// [`Error::Storage`] if the cursor cannot be stored.
-    pub fn feed(&self, options: SinkFeedOptions, sink: Box<dyn Sink>) -> Result<(ServiceSpec, SinkFeedHandle), Error> {
+    pub fn sink_feed_service(
+        &self,
+        options: SinkFeedOptions,
+        sink: Box<dyn Sink>,
+    ) -> Result<(ServiceSpec, SinkFeedHandle), Error> {
         let mut feeder = SinkFeeder::open(Arc::clone(&self.outbox), options, sink)?;
         let progress = Arc::clone(&feeder.progress);
         self.feeds.lock().push(Arc::downgrade(&progress));
         let feed = SinkFeedHandle { progress: Arc::clone(&progress) };
         let service = ServiceSpec::thread(&format!("sink:{}", progress.name), SINK_SHUTDOWN_TIMEOUT, move |sleeper| {
-            feeder.run(sleeper)
+            feeder.run_feed(sleeper)
         });
         Ok((service.with_queue(move || progress.lag_rows.load(Ordering::Relaxed)), feed))
     }
 
     /// The rows that a configured sink has rejected on this node.
     #[must_use]
-    pub fn rejected(&self, sink: &str) -> RejectedRowsFile {
+    pub fn rejected_rows_file(&self, sink: &str) -> RejectedRowsFile {
         RejectedRowsFile::new(&self.outbox.options.data_dir, sink)
     }
 
@@ -104,7 +109,7 @@ impl Handle {
     /// # Errors
     /// [`Error::Storage`].
     pub fn remove_sinks(&self, is_removed: impl Fn(&str) -> bool) -> Result<(), Error> {
-        self.outbox.state().remove_sinks(is_removed)
+        self.outbox.lock_state().remove_sinks(is_removed)
     }
 }
 
@@ -118,7 +123,7 @@ pub(crate) struct SinkFeeder {
     /// The log's next row number at some time. Once the cursor reaches it, the sink is complete until that time.
     goal: Option<(u64, Wall)>,
     /// The batch at the cursor, if it was read while the sink wrote the one before.
-    ahead: Option<SinkBatch>,
+    prefetched_batch: Option<SinkBatch>,
 }
 
 /// Rows from the log, for one [`Sink::write`].
@@ -131,14 +136,16 @@ struct SinkBatch {
 }
 
 impl SinkBatch {
-    fn read(outbox: &Outbox, mut reader: ReaderCursor, most_rows: usize) -> Result<Self, Error> {
+    fn read_from_log(outbox: &Outbox, mut reader: ReaderCursor, most_rows: usize) -> Result<Self, Error> {
         let own = OriginNode { node: (*outbox.options.node).into(), site: (*outbox.options.site).into() };
-        let (bound, mut line) = (outbox.visible(true)?, CsvRowBuffers::default());
-        let (mut rows, mut has_more) = (Vec::new(), false);
-        outbox.read(&mut reader, bound, |row| {
+        let bound = outbox.first_invisible_row(true)?;
+        let mut line = CsvRowBuffers::default();
+        let mut rows = Vec::new();
+        let mut has_more = false;
+        outbox.read_finished_rows(&mut reader, bound, |row| {
             has_more = rows.len() >= most_rows;
             if !has_more {
-                rows.extend(row.columns(&own, &mut line));
+                rows.extend(row.cached_columns(&own, &mut line));
             }
             !has_more
         })?;
@@ -152,8 +159,9 @@ impl SinkBatch {
 
 impl SinkFeeder {
     pub(crate) fn open(outbox: Arc<Outbox>, options: SinkFeedOptions, sink: Box<dyn Sink>) -> Result<Self, Error> {
-        let cursor = outbox.state().open_sink(&options.name)?;
-        let (name, started) = (options.name.clone(), supervise::now().wall);
+        let cursor = outbox.lock_state().open_sink(&options.name)?;
+        let name = options.name.clone();
+        let started = supervise::now().wall;
         // Alerts see an increase only in a counter that exists beforehand.
         metrics::counter!("tandem_cdr_sink_rejected_total", "sink" => name.clone()).increment(0);
         let progress = Arc::new(SinkFeedProgress {
@@ -162,13 +170,22 @@ impl SinkFeeder {
             position: Mutex::new((cursor, None)),
             lag_rows: AtomicU64::new(0),
         });
-        Ok(Self { outbox, options, sink, reader: ReaderCursor::at(cursor), progress, goal: None, ahead: None })
+        Ok(Self {
+            outbox,
+            options,
+            sink,
+            reader: ReaderCursor::starting_at(cursor),
+            progress,
+            goal: None,
+            prefetched_batch: None,
+        })
     }
 
-    fn run(&mut self, sleeper: &InterruptibleSleeper) {
-        let (sink, mut retry) = (self.options.name.clone(), Backoff::new(MIN_SINK_RETRY_DELAY, MAX_SINK_RETRY_DELAY));
+    fn run_feed(&mut self, sleeper: &InterruptibleSleeper) {
+        let sink = self.options.name.clone();
+        let mut retry = Backoff::new(MIN_SINK_RETRY_DELAY, MAX_SINK_RETRY_DELAY);
         loop {
-            let pause = match self.deliver() {
+            let pause = match self.deliver_batch() {
                 Ok(has_more) => {
                     if retry.has_failed() {
                         retry.reset();
@@ -187,28 +204,33 @@ impl SinkFeeder {
             }
         }
         if !retry.has_failed()
-            && let Err(error) = self.deliver()
+            && let Err(error) = self.deliver_batch()
         {
             tracing::warn!(sink, error, "cdr: failed to write to a sink; its CDRs follow after the restart");
         }
     }
 
     /// Writes one batch and advances the cursor. Returns whether more rows are ready.
-    pub(crate) fn deliver(&mut self) -> Result<bool, String> {
-        let (now, next_row) = (supervise::now().wall, self.outbox.next_row());
+    pub(crate) fn deliver_batch(&mut self) -> Result<bool, String> {
+        let now = supervise::now().wall;
+        let next_row = self.outbox.next_row_number();
         let (goal, since) = *self.goal.get_or_insert((next_row, now));
         let mut has_more = false;
-        if self.reader.next() < next_row {
-            let read = || SinkBatch::read(&self.outbox, self.reader.clone(), self.options.batch_rows);
-            let batch = self.ahead.take().map_or_else(read, Ok).map_err(|error| error.to_string())?;
+        if self.reader.next_row_number() < next_row {
+            let read = || SinkBatch::read_from_log(&self.outbox, self.reader.clone(), self.options.batch_rows);
+            let batch = self.prefetched_batch.take().map_or_else(read, Ok).map_err(|error| error.to_string())?;
             let ahead = self.write_and_read_ahead(&batch)?;
-            let cursor = batch.reader.next();
-            self.outbox.state().pass_sink(&self.options.name, cursor).map_err(|error| error.to_string())?;
+            let cursor = batch.reader.next_row_number();
+            self.outbox
+                .lock_state()
+                .store_sink_cursor(&self.options.name, cursor)
+                .map_err(|error| error.to_string())?;
             has_more = batch.has_more;
-            (self.reader, self.ahead) = (batch.reader, ahead);
+            self.reader = batch.reader;
+            self.prefetched_batch = ahead;
         }
         let mut position = self.progress.position.lock();
-        position.0 = self.reader.next();
+        position.0 = self.reader.next_row_number();
         if position.0 >= goal {
             let is_complete = position.0 >= next_row;
             position.1 = Some(if is_complete { now } else { since });
@@ -220,31 +242,33 @@ impl SinkFeeder {
     /// Writes a batch. During a backlog, a second thread reads the next one meanwhile, so that decoding rows and
     /// waiting for the sink overlap. If that fails, the next delivery reads the batch again and reports the error.
     fn write_and_read_ahead(&mut self, batch: &SinkBatch) -> Result<Option<SinkBatch>, String> {
-        let (outbox, most_rows) = (Arc::clone(&self.outbox), self.options.batch_rows);
+        let outbox = Arc::clone(&self.outbox);
+        let most_rows = self.options.batch_rows;
         std::thread::scope(|scope| {
-            let read = || SinkBatch::read(&outbox, batch.reader.clone(), most_rows).ok();
+            let read = || SinkBatch::read_from_log(&outbox, batch.reader.clone(), most_rows).ok();
             let reading = batch.has_more.then(|| std::thread::Builder::new().spawn_scoped(scope, read).ok()).flatten();
             if !batch.rows.is_empty() {
-                self.write(&batch.rows)?;
+                self.write_to_sink(&batch.rows)?;
             }
             Ok(reading.and_then(|thread| thread.join().ok()?))
         })
     }
 
-    fn write(&mut self, rows: &[Cdr]) -> Result<(), String> {
+    fn write_to_sink(&mut self, rows: &[Cdr]) -> Result<(), String> {
         let rejected = self.sink.write(rows).map_err(|error| error.to_string())?;
         if !rejected.is_empty() {
-            self.set_aside(rows, &rejected).map_err(|error| format!("cannot save rejected CDRs: {error}"))?;
+            self.set_aside_rejected_rows(rows, &rejected)
+                .map_err(|error| format!("cannot save rejected CDRs: {error}"))?;
         }
         let stored = rows.len().saturating_sub(rejected.len()) as u64;
         metrics::counter!("tandem_cdr_sink_rows_total", "sink" => self.options.name.clone()).increment(stored);
         Ok(())
     }
 
-    fn set_aside(&self, rows: &[Cdr], rejected: &[RejectedRow]) -> std::io::Result<()> {
+    fn set_aside_rejected_rows(&self, rows: &[Cdr], rejected: &[RejectedRow]) -> std::io::Result<()> {
         let sink = &self.options.name;
         let file = RejectedRowsFile::new(&self.outbox.options.data_dir, sink);
-        file.append(rows, rejected)?;
+        file.append_rejected_rows(rows, rejected)?;
         metrics::counter!("tandem_cdr_sink_rejected_total", "sink" => sink.clone()).increment(rejected.len() as u64);
         tracing::error!(sink, rows = rejected.len(), file = %file.path.display(), "cdr: a sink rejected CDRs; they are set aside");
         Ok(())

@@ -1,7 +1,7 @@
 //! The stored form of a CDR: the row's fields in a fixed order, then a tail of origin node, prices, the "posted to the
 //! ledger" flag and the extension block. Older releases stop reading after the last field they know.
 
-use crate::error::{Error, failed};
+use crate::error::{Error, storage_error};
 use call_record::CallId;
 use call_record::tail::{AppendedFieldsReader, ProtobufExtensionBlock};
 use call_record::{CdrRow, DealTerms, Extension, StoredCharge};
@@ -34,28 +34,29 @@ pub(super) struct OriginNode {
 
 impl OriginNode {
     /// Placeholder origin for a row of this node.
-    fn own() -> Self {
+    fn this_node() -> Self {
         Self { node: "".into(), site: "".into() }
     }
 }
 
 impl FinishedRow {
-    pub(super) fn read(bytes: &[u8]) -> Result<Self, call_record::Error> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, call_record::Error> {
         let (mut row, mut tail) = AppendedFieldsReader::after::<CdrRow>(bytes)?;
         let origin = tail.field::<OriginNode>()?.filter(|origin| !origin.node.is_empty());
-        let mut deal = tail.field::<LegRating>()?;
+        let mut rating = tail.field::<LegRating>()?;
         let is_booked = tail.field()?.unwrap_or(false);
         row.extension = tail.block()?;
-        let (terms, charges) = (row.extension.terms.take(), std::mem::take(&mut row.extension.other_charges));
-        if let Some(deal) = &mut deal {
-            DealTerms::restore(deal, terms.as_deref(), &charges)?;
+        let terms = row.extension.terms.take();
+        let charges = std::mem::take(&mut row.extension.other_charges);
+        if let Some(rating) = &mut rating {
+            DealTerms::restore(rating, terms.as_deref(), &charges)?;
         }
-        row.deal = deal.filter(|deal| *deal != no_deal()).map(Arc::new);
+        row.deal = rating.filter(|rating| *rating != no_rating()).map(Arc::new);
         Ok(Self { row, origin, is_booked })
     }
 
     /// A CDR of this node that is not yet posted to the ledger.
-    pub(super) const fn own(row: CdrRow) -> Self {
+    pub(super) const fn of_this_node(row: CdrRow) -> Self {
         Self { row, origin: None, is_booked: false }
     }
 
@@ -76,13 +77,13 @@ impl FinishedRow {
     }
 
     /// The stored form.
-    pub(super) fn written(&self) -> Result<Vec<u8>, Error> {
-        encode(&self.row, self.origin.as_ref(), self.is_booked).map_err(failed)
+    pub(super) fn encode(&self) -> Result<Vec<u8>, Error> {
+        encode(&self.row, self.origin.as_ref(), self.is_booked).map_err(storage_error)
     }
 
     /// The stored form of a CDR that is not yet posted to the ledger.
-    pub(super) fn bytes(row: &CdrRow, origin: Option<&OriginNode>) -> Result<Vec<u8>, Error> {
-        encode(row, origin, false).map_err(failed)
+    pub(super) fn encode_unposted(row: &CdrRow, origin: Option<&OriginNode>) -> Result<Vec<u8>, Error> {
+        encode(row, origin, false).map_err(storage_error)
     }
 }
 
@@ -91,8 +92,8 @@ impl FinishedRow {
 fn encode(row: &CdrRow, origin: Option<&OriginNode>, is_booked: bool) -> postcard::Result<Vec<u8>> {
     let is_booked = is_booked && is_priced(row);
     let mut extension = Cow::Borrowed(&row.extension);
-    if let Some(deal) = row.deal.as_deref().filter(|deal| !deal.other_charges.is_empty()) {
-        extension.to_mut().other_charges = StoredCharge::of(deal);
+    if let Some(rating) = row.deal.as_deref().filter(|rating| !rating.other_charges.is_empty()) {
+        extension.to_mut().other_charges = StoredCharge::of(rating);
     }
     if let Some(terms) = row.deal.as_deref().and_then(DealTerms::of) {
         extension.to_mut().terms = Some(terms);
@@ -100,11 +101,11 @@ fn encode(row: &CdrRow, origin: Option<&OriginNode>, is_booked: bool) -> postcar
     let has_extension = *extension != Extension::default();
     let mut bytes = postcard::to_io(row, Vec::with_capacity(TYPICAL_ROW_BYTES))?;
     if origin.is_some() || row.deal.is_some() || has_extension {
-        bytes = postcard::to_io(origin.unwrap_or(&OriginNode::own()), bytes)?;
+        bytes = postcard::to_io(origin.unwrap_or(&OriginNode::this_node()), bytes)?;
     }
     match &row.deal {
-        Some(deal) => bytes = postcard::to_io(deal, bytes)?,
-        None if has_extension => bytes = postcard::to_io(&no_deal(), bytes)?,
+        Some(rating) => bytes = postcard::to_io(rating, bytes)?,
+        None if has_extension => bytes = postcard::to_io(&no_rating(), bytes)?,
         None => {}
     }
     if is_booked || has_extension {
@@ -122,16 +123,16 @@ pub(super) fn is_priced(row: &CdrRow) -> bool {
 }
 
 /// Placeholder for the prices of an unpriced CDR. An older release reads it as a call with no payer and no price.
-fn no_deal() -> LegRating {
+fn no_rating() -> LegRating {
     LegRating::default()
 }
 
 /// Encodes a row of this node for storage.
-pub(super) fn written(row: &CdrRow) -> Result<Vec<u8>, Error> {
-    FinishedRow::bytes(row, None)
+pub(super) fn encode_own_row(row: &CdrRow) -> Result<Vec<u8>, Error> {
+    FinishedRow::encode_unposted(row, None)
 }
 
 /// Decodes a stored row of any origin.
 pub(super) fn row_of(bytes: &[u8]) -> Result<CdrRow, call_record::Error> {
-    FinishedRow::read(bytes).map(|found| found.row)
+    FinishedRow::decode(bytes).map(|found| found.row)
 }

@@ -22,7 +22,7 @@ pub struct MemoryFolder(Arc<Mutex<MemoryFiles>>);
 struct MemoryFiles {
     files: BTreeMap<u64, MemoryFile>,
     /// Free bytes; `None` is unlimited.
-    room: Option<usize>,
+    free_bytes: Option<usize>,
     refuses_syncs: bool,
     is_stalled: bool,
 }
@@ -31,7 +31,7 @@ struct MemoryFiles {
 struct MemoryFile {
     bytes: Vec<u8>,
     /// The number of bytes that survive a machine crash.
-    synced: usize,
+    synced_bytes: usize,
     /// A sync failed, so its data is lost even if later syncs succeed.
     is_lost: bool,
 }
@@ -39,7 +39,7 @@ struct MemoryFile {
 impl MemoryFolder {
     /// Returns an independent snapshot of the state that a machine would boot with now.
     #[must_use]
-    pub fn image(&self) -> Self {
+    pub fn boot_image(&self) -> Self {
         let image = Self(Arc::new(Mutex::new(self.0.lock().clone())));
         image.lose_unsynced();
         image.set_stalled(false);
@@ -57,7 +57,7 @@ impl MemoryFolder {
 
     /// Simulates a machine crash, not just a process crash: discards unsynced data.
     pub fn lose_unsynced(&self) {
-        self.0.lock().files.values_mut().for_each(|file| file.bytes.truncate(file.synced));
+        self.0.lock().files.values_mut().for_each(|file| file.bytes.truncate(file.synced_bytes));
     }
 }
 
@@ -75,12 +75,12 @@ impl SegmentDir {
     }
 
     /// Whether operations on the directory may block.
-    pub(crate) const fn blocks(&self) -> bool {
+    pub(crate) const fn may_block(&self) -> bool {
         matches!(self, Self::Disk(_))
     }
 
     /// The numbers of the log segments in the directory, in order.
-    pub(crate) fn segments(&self) -> io::Result<Vec<u64>> {
+    pub(crate) fn list_segments(&self) -> io::Result<Vec<u64>> {
         let folder = match self {
             Self::Disk(folder) => folder,
             Self::Memory(memory) => return Ok(memory.0.lock().files.keys().copied().collect()),
@@ -90,19 +90,21 @@ impl SegmentDir {
             let path = entry?.path();
             let is_segment = path.extension().is_some_and(|extension| extension == SEGMENT_EXTENSION);
             let number = path.file_stem().and_then(|stem| stem.to_str()?.parse::<u64>().ok());
-            all.extend(number.filter(|_| is_segment));
+            if is_segment {
+                all.extend(number);
+            }
         }
         all.sort_unstable();
         Ok(all)
     }
 
-    /// Creates a segment durably and preallocates `room` bytes.
-    pub(crate) fn create(&self, number: u64, room: u64) -> io::Result<SegmentFile> {
+    /// Creates a segment durably and preallocates `space_bytes` bytes.
+    pub(crate) fn create_segment(&self, number: u64, space_bytes: u64) -> io::Result<SegmentFile> {
         match self {
             Self::Disk(folder) => {
-                let path = path(folder, number);
+                let path = segment_path(folder, number);
                 let file = SegmentFile::Disk(Arc::new(OpenOptions::new().append(true).create_new(true).open(&path)?));
-                if let Err(error) = file.keep_room(0, room).and_then(|()| sync_folder(folder)) {
+                if let Err(error) = file.preallocate(0, space_bytes).and_then(|()| sync_folder(folder)) {
                     // If removal fails, the empty segment is skipped on reading.
                     let _ = fs::remove_file(path);
                     return Err(error);
@@ -111,7 +113,7 @@ impl SegmentDir {
             }
             Self::Memory(memory) => {
                 let file = SegmentFile::Memory(memory.clone(), number);
-                file.keep_room(0, room)?;
+                file.preallocate(0, space_bytes)?;
                 memory.0.lock().files.insert(number, MemoryFile::default());
                 Ok(file)
             }
@@ -119,10 +121,10 @@ impl SegmentDir {
     }
 
     /// Reads the byte range `from..to` of a segment, or up to its end.
-    pub(crate) fn read(&self, number: u64, from: u64, to: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn read_segment(&self, number: u64, from: u64, to: u64) -> io::Result<Vec<u8>> {
         match self {
             Self::Disk(folder) => {
-                let mut file = fs::File::open(path(folder, number))?;
+                let mut file = fs::File::open(segment_path(folder, number))?;
                 file.seek(SeekFrom::Start(from))?;
                 let length = to.min(file.metadata()?.len()).saturating_sub(from);
                 let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
@@ -141,7 +143,7 @@ impl SegmentDir {
     /// Removes a segment durably. It must not reappear, because its content may be outdated.
     pub(crate) fn remove(&self, number: u64) -> io::Result<()> {
         match self {
-            Self::Disk(folder) => match fs::remove_file(path(folder, number)) {
+            Self::Disk(folder) => match fs::remove_file(segment_path(folder, number)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
                 _ => sync_folder(folder),
             },
@@ -153,17 +155,19 @@ impl SegmentDir {
     }
 
     /// Saves a copy of a segment for inspection.
-    pub(crate) fn set_aside(&self, number: u64) -> io::Result<()> {
+    pub(crate) fn set_aside_damaged_segment(&self, number: u64) -> io::Result<()> {
         let Self::Disk(folder) = self else { return Ok(()) };
-        let path = path(folder, number);
+        let path = segment_path(folder, number);
         fs::copy(&path, path.with_extension(DAMAGED_SEGMENT_EXTENSION)).map(|_| ())
     }
 
     /// Free bytes available to this process.
-    pub(crate) fn free(&self) -> io::Result<u64> {
+    pub(crate) fn free_bytes(&self) -> io::Result<u64> {
         let folder = match self {
             Self::Disk(folder) => folder,
-            Self::Memory(memory) => return Ok(memory.0.lock().room.map_or(u64::MAX, |room| room as u64)),
+            Self::Memory(memory) => {
+                return Ok(memory.0.lock().free_bytes.map_or(u64::MAX, |space_bytes| space_bytes as u64));
+            }
         };
         let disk = rustix::fs::statvfs(folder)?;
         // Some network file systems do not report their size.
@@ -175,7 +179,7 @@ impl SegmentDir {
     }
 }
 
-fn path(folder: &Path, number: u64) -> PathBuf {
+fn segment_path(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("{number:012}.{SEGMENT_EXTENSION}"))
 }
 
@@ -192,13 +196,13 @@ pub(crate) enum SegmentFile {
 
 impl SegmentFile {
     /// Appends. A failure may leave a partial write.
-    pub(crate) fn write(&self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn append_bytes(&self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Self::Disk(file) => (&**file).write_all(bytes),
             Self::Memory(memory, number) => {
                 let mut content = memory.0.lock();
-                let fits = content.room.map_or(bytes.len(), |room| room.min(bytes.len()));
-                content.room = content.room.map(|room| room - fits);
+                let fits = content.free_bytes.map_or(bytes.len(), |space_bytes| space_bytes.min(bytes.len()));
+                content.free_bytes = content.free_bytes.map(|space_bytes| space_bytes - fits);
                 let file = content.files.get_mut(number).ok_or(io::ErrorKind::NotFound)?;
                 file.bytes.extend_from_slice(&bytes[..fits]);
                 if fits < bytes.len() { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
@@ -207,7 +211,7 @@ impl SegmentFile {
     }
 
     /// Syncs the written data to disk.
-    pub(crate) fn sync(&self) -> io::Result<()> {
+    pub(crate) fn sync_data(&self) -> io::Result<()> {
         match self {
             Self::Disk(file) => file.sync_data(),
             Self::Memory(memory, number) => {
@@ -216,7 +220,7 @@ impl SegmentFile {
                 let file = content.files.get_mut(number).ok_or(io::ErrorKind::NotFound)?;
                 file.is_lost |= refuses;
                 if !file.is_lost {
-                    file.synced = file.bytes.len();
+                    file.synced_bytes = file.bytes.len();
                 }
                 if refuses { Err(io::ErrorKind::Other.into()) } else { Ok(()) }
             }
@@ -225,7 +229,7 @@ impl SegmentFile {
 
     /// Preallocates `bytes` from offset `from` (fallocate(2)). Does nothing if the file system does not support it;
     /// free space is checked separately.
-    pub(crate) fn keep_room(&self, from: u64, bytes: u64) -> io::Result<()> {
+    pub(crate) fn preallocate(&self, from: u64, bytes: u64) -> io::Result<()> {
         match self {
             _ if bytes == 0 => Ok(()),
             Self::Disk(file) => {
@@ -235,7 +239,9 @@ impl SegmentFile {
                     kept => kept.map_err(io::Error::from),
                 }
             }
-            Self::Memory(memory, _) if memory.0.lock().room.is_some_and(|room| (room as u64) < bytes) => {
+            Self::Memory(memory, _)
+                if memory.0.lock().free_bytes.is_some_and(|space_bytes| (space_bytes as u64) < bytes) =>
+            {
                 Err(io::ErrorKind::StorageFull.into())
             }
             Self::Memory(..) => Ok(()),
@@ -246,8 +252,8 @@ impl SegmentFile {
 #[cfg(test)]
 impl MemoryFolder {
     /// Sets the free space; `None` is unlimited.
-    pub(crate) fn set_room(&self, room: Option<usize>) {
-        self.0.lock().room = room;
+    pub(crate) fn set_free_bytes(&self, space_bytes: Option<usize>) {
+        self.0.lock().free_bytes = space_bytes;
     }
 
     pub(crate) fn refuse_syncs(&self, refuses: bool) {
@@ -256,19 +262,20 @@ impl MemoryFolder {
 
     /// Simulates a machine crash with a torn write: `thousandths` of the unsynced data survive, and the rest is zeroed
     /// or truncated.
-    pub(crate) fn tear(&self, thousandths: usize, has_zeros: bool) {
+    pub(crate) fn tear_unsynced_writes(&self, thousandths: usize, has_zeros: bool) {
         for file in self.0.lock().files.values_mut() {
-            let whole = file.synced + (file.bytes.len() - file.synced) * thousandths / 1_000;
+            let whole = file.synced_bytes + (file.bytes.len() - file.synced_bytes) * thousandths / 1_000;
             match has_zeros {
                 true => file.bytes[whole..].fill(0),
                 false => file.bytes.truncate(whole),
             }
-            (file.synced, file.is_lost) = (file.bytes.len(), false);
+            file.synced_bytes = file.bytes.len();
+            file.is_lost = false;
         }
     }
 
     /// The length of each segment.
-    pub(crate) fn lengths(&self) -> BTreeMap<u64, usize> {
+    pub(crate) fn segment_lengths(&self) -> BTreeMap<u64, usize> {
         self.0.lock().files.iter().map(|(number, file)| (*number, file.bytes.len())).collect()
     }
 }

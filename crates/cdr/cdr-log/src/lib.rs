@@ -14,6 +14,7 @@ mod cluster;
 mod consumer;
 mod csv_cell;
 mod csv_file;
+mod csv_row;
 mod error;
 pub mod export;
 mod feed;
@@ -56,7 +57,7 @@ pub use posting::{CreditReportFuture, Ledger, PostingFuture, RestoreChargedUntil
 use primitives::clock::Instant;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 pub use rejected::{RejectedRowsFile, SinkSendOutcome};
-pub use row_charges::{bundle_of, posted_amount, scale};
+pub use row_charges::{bundle_of, charge_calculator, posted_amount};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
@@ -85,7 +86,7 @@ pub struct Options {
     /// The value of the CDRs' `site` column.
     pub site: String,
     /// Standalone node: no other node can have taken over an earlier process's calls.
-    pub alone: bool,
+    pub is_standalone: bool,
     /// The CSV export interval.
     pub file_every: Duration,
     /// In-memory storage for the log instead of a directory, for simulations.
@@ -103,7 +104,7 @@ pub struct Handle {
     /// The state of merging this node's observations.
     merger: Arc<observations::ObservationMerger>,
     /// How far the charges of this node's CDRs have been posted to the account balances.
-    booking: Arc<tokio::sync::Mutex<PostingProgress>>,
+    posting: Arc<tokio::sync::Mutex<PostingProgress>>,
     /// The sinks that are being fed.
     feeds: Arc<parking_lot::Mutex<Vec<Weak<feed::SinkFeedProgress>>>>,
 }
@@ -116,15 +117,16 @@ impl Handle {
     /// # Errors
     /// [`Error::Storage`] if the directory cannot be opened.
     pub fn open(options: Options) -> Result<Self, Error> {
-        let (alone, file_every) = (options.alone, options.file_every);
+        let alone = options.is_standalone;
+        let file_every = options.file_every;
         let outbox = Arc::new(Outbox::open(options)?);
-        outbox.forget_taken(supervise::now().wall)?;
-        let orphans = outbox.state().find_orphans()?;
+        outbox.forget_expired_takeovers(supervise::now().wall)?;
+        let orphans = outbox.lock_state().find_orphans()?;
         if alone {
             outbox.close_orphans()?;
         }
         // Write the first heartbeat before any CDR.
-        outbox.sync()?;
+        outbox.sync_with_heartbeat()?;
         if orphans > 0 {
             tracing::warn!(
                 orphans,
@@ -137,182 +139,182 @@ impl Handle {
             mailbox: ActorHandle::default(),
             is_inheriting: Arc::default(),
             merger: Arc::default(),
-            booking: Arc::default(),
+            posting: Arc::default(),
             feeds: Arc::default(),
         })
     }
 
     /// Stores a CDR without waiting for a slow disk. Otherwise, an answer or an end time survives a process crash once
     /// this returns, and anything else a millisecond later. While the disk stalls or fails, the CDR is buffered, and
-    /// [`Handle::stores`] turns false.
+    /// [`Handle::can_store_new_call`] turns false.
     ///
     /// # Errors
     /// [`Error::Storage`] if the buffer is full; the CDR is lost.
-    pub fn put(&self, record: &CdrOperation) -> Result<(), Error> {
+    pub fn store_cdr(&self, record: &CdrOperation) -> Result<(), Error> {
         match record {
-            CdrOperation::Open(row) => self.outbox.put_open(row)?,
-            CdrOperation::Revise(row) if row.reason.is_empty() => self.outbox.put_open(row)?,
-            CdrOperation::End(row) | CdrOperation::Revise(row) => self.outbox.put_ended(row)?,
-            CdrOperation::Close(row) => return self.outbox.put_closed(row),
+            CdrOperation::Open(row) => self.outbox.put_open_row(row)?,
+            CdrOperation::Revise(row) if row.reason.is_empty() => self.outbox.put_open_row(row)?,
+            CdrOperation::End(row) | CdrOperation::Revise(row) => self.outbox.put_ended_row(row)?,
+            CdrOperation::Close(row) => return self.outbox.put_closed_row(row),
         }
         self.outbox.writer.wait_briefly_for_write();
         Ok(())
     }
 
     /// Stores a finished CDR row without releasing it for export, because another node may write the same row. The row
-    /// stays provisional until [`Handle::put`] stores it again or this node gives up the call.
+    /// stays provisional until [`Handle::store_cdr`] stores it again or this node gives up the call.
     ///
     /// # Errors
-    /// As [`Handle::put`].
-    pub fn hold(&self, row: &call_record::CdrRow) -> Result<(), Error> {
+    /// As [`Handle::store_cdr`].
+    pub fn hold_row(&self, row: &call_record::CdrRow) -> Result<(), Error> {
         self.outbox.put_held(row)
     }
 
     /// Gives up a call that another node may have taken over. The call's provisional CDR rows are kept until it is
     /// known whether another node has it.
-    pub fn abandon(&self, call: call_record::CallId) {
-        self.outbox.abandon(call);
+    pub fn abandon_call(&self, call: call_record::CallId) {
+        self.outbox.abandon_call(call);
     }
 
     /// Stores a call's final CDR row without releasing it for export, because the standby node may still take the call
-    /// over. The row stays provisional until [`Handle::finalise`] or [`Handle::abandon`]. Requires the lease.
+    /// over. The row stays provisional until [`Handle::finalise_deferred_row`] or [`Handle::abandon_call`]. Requires the lease.
     ///
     /// # Errors
-    /// As [`Handle::put`].
-    pub fn defer(&self, row: Box<call_record::CdrRow>) -> Result<(), Error> {
-        self.outbox.defer(row)
+    /// As [`Handle::store_cdr`].
+    pub fn defer_final_row(&self, row: Box<call_record::CdrRow>) -> Result<(), Error> {
+        self.outbox.defer_final_row(row)
     }
 
     /// Releases a call's deferred final CDR row for export, once no other node can take the call over. Does nothing if
     /// this node has given up the call.
     ///
     /// # Errors
-    /// As [`Handle::put`].
-    pub fn finalise(&self, call: call_record::CallId) -> Result<(), Error> {
-        self.outbox.finalise(call)
+    /// As [`Handle::store_cdr`].
+    pub fn finalise_deferred_row(&self, call: call_record::CallId) -> Result<(), Error> {
+        self.outbox.finalise_deferred_row(call)
     }
 
     /// Whether the call has ended on this node, but its final CDR row is held back because the standby node may still
     /// take the call over.
     #[must_use]
     pub fn is_deferred(&self, call: call_record::CallId) -> bool {
-        self.outbox.state().deferred.contains_key(&call)
+        self.outbox.lock_state().deferred.contains_key(&call)
     }
 
     /// The number of final CDR rows that are not finalised yet because a standby may still take their calls over.
     #[must_use]
-    pub fn deferred_len(&self) -> usize {
-        self.outbox.state().deferred.len()
+    pub fn deferred_row_count(&self) -> usize {
+        self.outbox.lock_state().deferred.len()
     }
 
     /// The number that the next finished row will have.
     #[must_use]
-    pub fn next_row(&self) -> u64 {
-        self.outbox.next_row()
+    pub fn next_row_number(&self) -> u64 {
+        self.outbox.next_row_number()
     }
 
     /// Whether these nodes have been asked for their replicas of the CDRs that this node wrote before it restarted.
     /// None of those CDRs may be closed until they have.
     #[must_use]
-    pub fn knows_its_past(&self, nodes: impl IntoIterator<Item = placement::NodeId>) -> bool {
+    pub fn has_recovered_earlier_rows(&self, nodes: impl IntoIterator<Item = placement::NodeId>) -> bool {
         nodes.into_iter().all(|node| self.outbox.has_asked(node))
     }
 
     /// The number of calls of which this node has rows to merge, including calls that continue on another node.
     #[must_use]
-    pub fn observations_len(&self) -> usize {
-        self.outbox.state().orphans.len()
+    pub fn observation_count(&self) -> usize {
+        self.outbox.lock_state().orphans.len()
     }
 
     /// The number of calls whose open CDR rows are waiting for a decision on which node closes them.
     #[must_use]
-    pub fn waiting_len(&self) -> usize {
-        self.outbox.state().orphans.values().filter(|rows| rows.iter().any(|row| !row.is_continued)).count()
+    pub fn waiting_call_count(&self) -> usize {
+        self.outbox.lock_state().orphans.values().filter(|rows| rows.iter().any(|row| !row.is_continued)).count()
     }
 
     /// How many times the call had been taken over when this node last handled it; `None` if this node has no undecided
     /// CDR rows for the call.
     #[must_use]
     pub fn waiting_takeovers(&self, call: call_record::CallId) -> Option<u32> {
-        self.outbox.state().waiting_takeovers(call)
+        self.outbox.lock_state().waiting_takeovers(call)
     }
 
     /// The duration in the call's undecided final CDR row, if this node has one.
     #[must_use]
     pub fn waiting_duration_ms(&self, call: call_record::CallId) -> Option<u64> {
-        self.outbox.state().waiting_duration_ms(call)
+        self.outbox.lock_state().waiting_duration_ms(call)
     }
 
     /// Whether this node has an undecided final CDR row of the call, which a party has ended.
     #[must_use]
     pub fn has_waiting_hangup(&self, call: call_record::CallId) -> bool {
-        self.outbox.state().has_waiting_hangup(call)
+        self.outbox.lock_state().has_waiting_hangup(call)
     }
 
     /// Deletes the open rows of a call that certainly continues on another node.
     ///
     /// # Errors
     /// [`Error::Storage`].
-    pub fn discard(&self, call: call_record::CallId) -> Result<(), Error> {
-        self.outbox.state().discard(call)
+    pub fn discard_open_rows(&self, call: call_record::CallId) -> Result<(), Error> {
+        self.outbox.lock_state().discard_open_rows(call)
     }
 
     /// Whether this node has written the call's final row in the last few days, after a takeover or a failure.
     #[must_use]
     pub fn has_published(&self, call: call_record::CallId) -> bool {
-        self.outbox.state().has_published(call)
+        self.outbox.lock_state().has_published(call)
     }
 
     /// Whether this node took the call over in the last few days and has not lost it to another node since.
     #[must_use]
-    pub fn has_taken(&self, call: call_record::CallId) -> bool {
-        self.outbox.state().has_taken(call)
+    pub fn has_taken_over(&self, call: call_record::CallId) -> bool {
+        self.outbox.lock_state().has_taken_over(call)
     }
 
     /// Whether this node left the call's CDRs to another node in the last few days.
     #[must_use]
-    pub fn has_passed_on(&self, call: call_record::CallId) -> bool {
-        self.outbox.state().has_passed_on(call)
+    pub fn has_left_cdrs_to_other_node(&self, call: call_record::CallId) -> bool {
+        self.outbox.lock_state().has_left_cdrs_to_other_node(call)
     }
 
     /// Whether another node took the call over from this one in the last few seconds. A node that is asking all members
     /// for the call may then have asked the new owner before the call arrived there.
     #[must_use]
-    pub fn has_just_passed_on(&self, call: call_record::CallId) -> bool {
-        self.outbox.state().has_just_passed_on(call, supervise::now().wall)
+    pub fn was_call_just_taken_over(&self, call: call_record::CallId) -> bool {
+        self.outbox.lock_state().was_call_just_taken_over(call, supervise::now().wall)
     }
 
     /// Whether the current process took the call over and has not lost it since.
     #[must_use]
-    pub fn has_retaken(&self, call: call_record::CallId) -> bool {
-        self.outbox.state().retaken.has(call)
+    pub fn has_taken_over_in_this_process(&self, call: call_record::CallId) -> bool {
+        self.outbox.lock_state().taken_over_calls.has_call(call)
     }
 
     /// Whether it is still undecided which node closes this call's CDRs. That is so if the call may be in a removed
     /// node's replica held here, or another node has only just taken it over from this one.
     #[must_use]
     pub fn is_undecided(&self, replicated: &placement::Cluster, call: call_record::CallId) -> bool {
-        let state = self.outbox.state();
-        state.kept.is_undecided(replicated, call) || state.has_just_passed_on(call, supervise::now().wall)
+        let state = self.outbox.lock_state();
+        state.replicas.is_undecided(replicated, call) || state.was_call_just_taken_over(call, supervise::now().wall)
     }
 
     /// Whether the charges of all CDR rows left here by earlier processes and removed nodes are posted to the ledger.
     #[must_use]
-    pub fn has_booked_its_past(&self) -> bool {
-        self.outbox.state().has_booked_its_past()
+    pub fn has_posted_earlier_rows(&self) -> bool {
+        self.outbox.lock_state().has_posted_earlier_rows()
     }
 
     /// Prepares this node for removal from the cluster. Pauses the CSV export for [`NODE_REMOVAL_EXPORT_PAUSE`], because the node that holds
     /// the replica will export the same rows. Then waits briefly for the replica to catch up, and returns whether it
     /// did.
-    pub async fn hand_over(&self) -> bool {
+    pub async fn prepare_for_removal(&self) -> bool {
         let (reply, held) = tokio::sync::oneshot::channel();
         if !self.mailbox.cast(CdrActorMessage::Hold(reply)) || held.await.is_err() {
             return false;
         }
         let is_safe = || {
-            let state = self.outbox.state();
-            state.lag.is_complete() || state.size() == 0
+            let state = self.outbox.lock_state();
+            state.backlog.is_replica_up_to_date() || state.replicated_row_count() == 0
         };
         let complete = async {
             while !is_safe() {
@@ -323,14 +325,14 @@ impl Handle {
     }
 
     /// Marks this node as permanently removed. Replicated rows are left for the replica holder to export.
-    pub fn disown(&self) {
-        self.outbox.state().is_disowned = true;
+    pub fn mark_node_removed(&self) {
+        self.outbox.lock_state().is_disowned = true;
     }
 
     /// Whether CDRs are being stored in time and there is space for a new call's. Cheap, because it is checked for every call.
     #[must_use]
-    pub fn stores(&self) -> bool {
-        self.outbox.stores()
+    pub fn can_store_new_call(&self) -> bool {
+        self.outbox.can_store_new_call()
     }
 
     /// Returns the event log's consumer, which reads finished CDR rows with its own cursor. It is already open if
@@ -342,14 +344,14 @@ impl Handle {
 
     /// The number of rows not yet exported.
     #[must_use]
-    pub fn pending(&self) -> u64 {
-        self.outbox.pending()
+    pub fn unexported_row_count(&self) -> u64 {
+        self.outbox.unexported_row_count()
     }
 
     /// The number of rows that a sink or the ledger still needs, and that only this node has.
     #[must_use]
     pub fn unreplicated_backlog(&self) -> u64 {
-        self.outbox.state().unreplicated_backlog()
+        self.outbox.lock_state().unreplicated_backlog()
     }
 
     /// Starts a CSV export ahead of its time, unless one is running or they are paused.
@@ -368,22 +370,22 @@ impl Handle {
     /// # Errors
     /// [`Error::Storage`].
     pub fn note_mirrored(&self, series: &str, newest: &str) -> Result<(), Error> {
-        self.outbox.state().note_mirrored(series, newest)
+        self.outbox.lock_state().note_mirrored(series, newest)
     }
 
     /// The directory of the CSV files.
     #[must_use]
-    pub fn folder(&self) -> PathBuf {
-        self.outbox.folder()
+    pub fn csv_directory(&self) -> PathBuf {
+        self.outbox.csv_directory()
     }
 
     /// The time before which CSV files have been removed from the directory, if any were. Reads the directory.
     #[must_use]
     pub fn collected_before(&self) -> Option<String> {
-        let has_written = self.outbox.state().passed_by_files() > 0;
-        match read::oldest(&self.folder()).ok()? {
+        let has_written = self.outbox.lock_state().first_unexported_file_row() > 0;
+        match read::find_oldest_file(&self.csv_directory()).ok()? {
             Some((time, first)) => (first > 0).then_some(time),
-            None => has_written.then(|| csv_file::time_text(supervise::now().wall)),
+            None => has_written.then(|| csv_row::time_text(supervise::now().wall)),
         }
     }
 
@@ -397,7 +399,7 @@ impl Handle {
         supervisor: ractor::ActorCell,
     ) -> Result<ractor::ActorCell, Error> {
         // Recheck before calls start, because other stores opened since the log have used space too.
-        self.outbox.look_for_room();
+        self.outbox.check_free_space();
         let (actor, _) = Actor::spawn_linked(None, CdrActor, (self.clone(), ledger), supervisor).await?;
         Ok(actor.get_cell())
     }
@@ -435,11 +437,11 @@ struct CdrActorState {
     ledger: Option<Arc<dyn Ledger>>,
     held_until: Option<Instant>,
     /// Whether an export is running.
-    exports: bool,
+    is_exporting: bool,
     /// The running export is an additional one, so the timer for the next is still set.
     is_timer_set: bool,
     /// Pause requests waiting for the export to finish.
-    holders: Vec<tokio::sync::oneshot::Sender<()>>,
+    pause_requests: Vec<tokio::sync::oneshot::Sender<()>>,
     /// The wait for the next sync, which ends with the actor.
     next_sync: tokio::task::JoinSet<()>,
 }
@@ -448,29 +450,35 @@ impl CdrActorState {
     /// Returns whether any row is pending.
     fn publish_gauges(&self) -> bool {
         let (finished, deferred, (unreplicated, oldest)) = {
-            let state = self.handle.outbox.state();
-            let finished = state.log.pending();
-            (finished, state.deferred.len() as u64, state.lag.lack(finished, supervise::now().mono))
+            let state = self.handle.outbox.lock_state();
+            let finished = state.log.unexported_row_count();
+            (
+                finished,
+                state.deferred.len() as u64,
+                state.backlog.unreplicated_rows_and_lag(finished, supervise::now().mono),
+            )
         };
         // Order matters: a scrape that sees pending rows must already see whether they are replicated.
-        metrics::gauge!("tandem_cdr_unreplicated").set(count(unreplicated + deferred));
+        metrics::gauge!("tandem_cdr_unreplicated").set(to_gauge_value(unreplicated + deferred));
         metrics::gauge!("tandem_cdr_unreplicated_seconds").set(oldest.as_secs_f64());
-        metrics::gauge!("tandem_cdr_pending").set(count(finished + deferred));
-        metrics::gauge!("tandem_cdr_storing").set(f64::from(u8::from(self.handle.stores())));
+        metrics::gauge!("tandem_cdr_pending").set(to_gauge_value(finished + deferred));
+        metrics::gauge!("tandem_cdr_storing").set(f64::from(u8::from(self.handle.can_store_new_call())));
         finished + deferred > 0
     }
 
     /// Exports in a separate task so that syncs continue; many calls' CDRs depend on them.
-    fn export(&mut self, myself: ActorRef<CdrActorMessage>, is_timer_set: bool) {
-        (self.exports, self.is_timer_set) = (true, is_timer_set);
-        let (handle, ledger) = (self.handle.clone(), self.ledger.clone());
+    fn start_export(&mut self, myself: ActorRef<CdrActorMessage>, is_timer_set: bool) {
+        self.is_exporting = true;
+        self.is_timer_set = is_timer_set;
+        let handle = self.handle.clone();
+        let ledger = self.ledger.clone();
         supervise::spawn(async move {
             // Where possible, post rows to the ledger before exporting them.
-            supervise::catch_panic("charging", handle.book_in_time(ledger.as_deref())).await;
-            let exported = apart(Arc::clone(&handle.outbox), |outbox| {
-                let written = outbox.export(ExportThrottle::steady());
+            supervise::catch_panic("charging", handle.post_charges_in_time(ledger.as_deref())).await;
+            let exported = run_blocking(Arc::clone(&handle.outbox), |outbox| {
+                let written = outbox.export_finished_rows(ExportThrottle::throttled());
                 // After the export, which advanced its cursor past the rows.
-                outbox.settle(&mut ExportThrottle::steady());
+                outbox.remove_obsolete_segments(&mut ExportThrottle::throttled());
                 written
             });
             let exported = exported.await;
@@ -479,17 +487,17 @@ impl CdrActorState {
         });
     }
 
-    fn is_held(&self) -> bool {
+    fn is_export_paused(&self) -> bool {
         self.held_until.is_some_and(|until| supervise::now().mono < until)
     }
 
     /// Pauses the CSV export as requested; no export may be running. The pause ends by a timeout, because the node that
     /// requested it may have failed.
-    fn hold(&mut self) {
-        if !self.holders.is_empty() {
+    fn pause_export(&mut self) {
+        if !self.pause_requests.is_empty() {
             self.held_until = Some(supervise::now().mono + NODE_REMOVAL_EXPORT_PAUSE);
         }
-        for holder in self.holders.drain(..) {
+        for holder in self.pause_requests.drain(..) {
             let _ = holder.send(());
         }
     }
@@ -513,9 +521,9 @@ impl Actor for CdrActor {
             handle,
             ledger,
             held_until: None,
-            exports: false,
+            is_exporting: false,
             is_timer_set: false,
-            holders: Vec::new(),
+            pause_requests: Vec::new(),
             next_sync: Default::default(),
         })
     }
@@ -529,9 +537,9 @@ impl Actor for CdrActor {
         let outbox = Arc::clone(&state.handle.outbox);
         match tick {
             CdrActorMessage::Hold(reply) => {
-                state.holders.push(reply);
-                if !state.exports {
-                    state.hold();
+                state.pause_requests.push(reply);
+                if !state.is_exporting {
+                    state.pause_export();
                 }
             }
             CdrActorMessage::Sync => {
@@ -540,12 +548,13 @@ impl Actor for CdrActor {
                     tracing::error!(%error, "cdr: failed to sync CDRs to disk");
                     metrics::counter!("tandem_cdr_sync_failed_total").increment(1);
                 }
-                let (has_pending_rows, outbox) = (state.publish_gauges(), Arc::clone(&state.handle.outbox));
+                let has_pending_rows = state.publish_gauges();
+                let outbox = Arc::clone(&state.handle.outbox);
 
                 state.next_sync.spawn(async move {
                     // The gauges of pending rows also change without a write.
                     if !has_pending_rows {
-                        outbox.await_unsynced(DISK_SYNC_INTERVAL).await;
+                        outbox.wait_for_unsynced_entry(DISK_SYNC_INTERVAL).await;
                     }
                     tokio::time::sleep(supervise::until_tick(DISK_SYNC_INTERVAL)).await;
                     let _ = myself.send_message(CdrActorMessage::Sync);
@@ -553,26 +562,27 @@ impl Actor for CdrActor {
                 state.next_sync.try_join_next();
             }
             CdrActorMessage::Book => {
-                state.handle.feeds.lock().iter().filter_map(Weak::upgrade).for_each(|feed| feed.publish(&outbox));
-                let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
+                state.handle.feeds.lock().iter().filter_map(Weak::upgrade).for_each(|feed| feed.publish_lag(&outbox));
+                let handle = state.handle.clone();
+                let ledger = state.ledger.clone();
                 supervise::spawn(async move {
-                    let next = supervise::catch_panic("charging", handle.book(ledger.as_deref()))
+                    let next = supervise::catch_panic("charging", handle.post_pending_charges(ledger.as_deref()))
                         .await
                         .unwrap_or(DISK_SYNC_INTERVAL);
                     // If the actor has stopped, the charges are posted at shutdown.
                     myself.send_after(next, || CdrActorMessage::Book);
                 });
             }
-            CdrActorMessage::Export if state.exports => state.is_timer_set = false,
-            CdrActorMessage::Export if state.is_held() => {
+            CdrActorMessage::Export if state.is_exporting => state.is_timer_set = false,
+            CdrActorMessage::Export if state.is_export_paused() => {
                 myself.send_after(state.handle.file_every, || CdrActorMessage::Export);
             }
-            CdrActorMessage::Export => state.export(myself, false),
-            CdrActorMessage::ExportNow if state.exports || state.is_held() => {}
-            CdrActorMessage::ExportNow => state.export(myself, true),
+            CdrActorMessage::Export => state.start_export(myself, false),
+            CdrActorMessage::ExportNow if state.is_exporting || state.is_export_paused() => {}
+            CdrActorMessage::ExportNow => state.start_export(myself, true),
             CdrActorMessage::Exported(exported) => {
-                state.exports = false;
-                state.hold();
+                state.is_exporting = false;
+                state.pause_export();
                 // Before the counter, so that a scrape never sees a row as both pending and written.
                 state.publish_gauges();
                 match exported? {
@@ -594,19 +604,19 @@ impl Actor for CdrActor {
         _: ActorRef<CdrActorMessage>,
         state: &mut CdrActorState,
     ) -> Result<(), ActorProcessingErr> {
-        let (outbox, deadline) =
-            (Arc::clone(&state.handle.outbox), supervise::now().mono + backlog::REPLICATION_TIMEOUT);
-        let waits = |now| now < deadline && outbox.state().lag.bound(now) != u64::MAX;
+        let outbox = Arc::clone(&state.handle.outbox);
+        let deadline = supervise::now().mono + backlog::REPLICATION_TIMEOUT;
+        let waits = |now| now < deadline && outbox.lock_state().backlog.first_unexportable_row(now) != u64::MAX;
         while waits(supervise::now().mono) {
             tokio::time::sleep(REPLICA_POLL_INTERVAL).await;
         }
-        state.handle.book_in_time(state.ledger.as_deref()).await;
-        apart(outbox, |outbox| {
-            outbox.sync().inspect_err(|error| {
+        state.handle.post_charges_in_time(state.ledger.as_deref()).await;
+        run_blocking(outbox, |outbox| {
+            outbox.sync_with_heartbeat().inspect_err(|error| {
                 tracing::error!(%error, "cdr: some CDRs are only in memory and are lost at exit unless another node has a replica");
             })?;
             let written = outbox.export_all(ExportThrottle::unthrottled());
-            outbox.settle(&mut ExportThrottle::unthrottled());
+            outbox.remove_obsolete_segments(&mut ExportThrottle::unthrottled());
             written
         })
         .await??;
@@ -615,11 +625,11 @@ impl Actor for CdrActor {
 }
 
 /// Runs `work` on a blocking thread, or inline for in-memory storage.
-async fn apart<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     outbox: Arc<Outbox>,
     work: impl FnOnce(&Outbox) -> T + Send + 'static,
 ) -> Result<T, tokio::task::JoinError> {
-    if let folder::SegmentDir::Memory(memory) = outbox.disk() {
+    if let folder::SegmentDir::Memory(memory) = outbox.segment_directory() {
         while memory.is_stalled() {
             tokio::time::sleep(DISK_SYNC_INTERVAL).await;
         }
@@ -629,6 +639,6 @@ async fn apart<T: Send + 'static>(
 }
 
 #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
-fn count(n: u64) -> f64 {
+fn to_gauge_value(n: u64) -> f64 {
     n as f64
 }

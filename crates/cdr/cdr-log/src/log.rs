@@ -16,7 +16,7 @@
 
 use super::folder::{SegmentDir, SegmentFile};
 use super::op::{KeyValueBatch, KeyValueOp, file_key, file_number, row_number};
-use crate::error::{Error, failed};
+use crate::error::{Error, storage_error};
 use crate::recent_rows::{LoggedRow, RecentRows};
 use bytes::Bytes;
 use serde::Deserialize;
@@ -72,15 +72,15 @@ pub(crate) struct Log {
     last_number: u64,
     /// Segments whose creation failed and whose files still exist.
     left_over: Vec<u64>,
-    refuses: Arc<AtomicBool>,
+    is_failing: Arc<AtomicBool>,
     /// The number of the next entry.
-    next: u64,
+    next_entry: u64,
     /// Entries below this number are in the active segment or an earlier one.
-    written: u64,
+    first_unwritten: u64,
     /// Entries below this number are synced.
-    synced: u64,
+    first_unsynced: u64,
     /// The entries from `synced` on, which may not be on disk.
-    recent: VecDeque<Bytes>,
+    unsynced_entries: VecDeque<Bytes>,
     recent_bytes: usize,
     /// The number of the next finished row.
     next_row: u64,
@@ -90,7 +90,7 @@ pub(crate) struct Log {
     /// The numbers of the finished CDR rows that were deleted again before any reader consumed them. Readers skip them.
     withdrawn: BTreeSet<u64>,
     /// The key from which the log's in-memory table still has to be rewritten into the active segment.
-    carrying: Option<Vec<u8>>,
+    table_copy_cursor: Option<Vec<u8>>,
     /// The segments from this number on contain everything needed to rebuild the log's in-memory table.
     whole_from: u64,
 }
@@ -105,8 +105,8 @@ pub(crate) struct PendingWrite {
 
 impl PendingWrite {
     /// Writes the entries, which may block for as long as the disk stalls.
-    pub(crate) fn write(&self) -> std::io::Result<()> {
-        self.file.write(&self.bytes)
+    pub(crate) fn write_entries(&self) -> std::io::Result<()> {
+        self.file.append_bytes(&self.bytes)
     }
 }
 
@@ -116,42 +116,51 @@ pub(crate) struct SegmentInfo {
     /// The length of the header and all complete entries.
     pub(crate) bytes: u64,
     /// Disk space is preallocated up to this offset.
-    pub(crate) room: u64,
+    pub(crate) preallocated_bytes: u64,
     /// For a segment that is no longer written: a number above that of every finished CDR row in it.
     rows: u64,
 }
 
 impl SegmentInfo {
     /// A segment with the given length and preallocation.
-    pub(crate) const fn new(bytes: u64, room: u64) -> Self {
-        Self { bytes, room, rows: 0 }
+    pub(crate) const fn new(bytes: u64, space_bytes: u64) -> Self {
+        Self { bytes, preallocated_bytes: space_bytes, rows: 0 }
     }
 }
 
 impl Log {
-    /// Replays the segments of earlier processes. Nothing can be written until a segment is [started](Self::begin).
-    pub(crate) fn open(folder: &SegmentDir, refuses: Arc<AtomicBool>) -> Result<Self, Error> {
-        let mut log = Self { refuses, ..Self::default() };
-        let (mut former, mut torn, mut lost) = (None, None, Vec::new());
-        for number in folder.segments().map_err(failed)? {
-            let bytes = folder.read(number, 0, u64::MAX).map_err(failed)?;
+    /// Replays the segments of earlier processes. Nothing can be written until a segment is [started](Self::activate_segment).
+    pub(crate) fn open(folder: &SegmentDir, is_failing: Arc<AtomicBool>) -> Result<Self, Error> {
+        let mut log = Self { is_failing, ..Self::default() };
+        let mut former = None;
+        let mut torn = None;
+        let mut lost = Vec::new();
+        for number in folder.list_segments().map_err(storage_error)? {
+            let bytes = folder.read_segment(number, 0, u64::MAX).map_err(storage_error)?;
             let mut entries = EntryIter::of_segment(&bytes, number)?;
-            let (mut at, mut is_first) = (entries.at(), true);
+            let mut at = entries.offset();
+            let mut is_first = true;
             while let Some(entry) = entries.next() {
                 // A segment starts with the entries its predecessor lost, so a gap means that the disk lost synced
                 // data.
                 if std::mem::take(&mut is_first) {
                     let damaged = torn.take().or(former);
-                    lost.extend(damaged.filter(|_| entry.number > log.next));
+                    if entry.number > log.next_entry {
+                        lost.extend(damaged);
+                    }
                 }
-                log.replay(entry, &bytes[at..entries.at()]);
-                at = entries.at();
+                log.replay_entry(entry, &bytes[at..entries.offset()]);
+                at = entries.offset();
             }
-            if entries.at() < bytes.len() {
+            if entries.offset() < bytes.len() {
                 torn = Some(number);
             }
-            log.segments.insert(number, SegmentInfo { bytes: entries.at() as u64, room: 0, rows: log.next_row });
-            (former, log.last_number) = (Some(number), number);
+            log.segments.insert(
+                number,
+                SegmentInfo { bytes: entries.offset() as u64, preallocated_bytes: 0, rows: log.next_row },
+            );
+            former = Some(number);
+            log.last_number = number;
         }
         lost.extend(torn);
         for number in lost {
@@ -160,7 +169,7 @@ impl Log {
                 "cdr: part of the CDR log is unreadable, probably after a machine crash; a copy is kept as .damaged"
             );
             metrics::counter!("tandem_cdr_failed_total").increment(1);
-            if let Err(error) = folder.set_aside(number) {
+            if let Err(error) = folder.set_aside_damaged_segment(number) {
                 tracing::warn!(%error, segment = number, "cdr: failed to save a .damaged copy of the unreadable CDR log segment");
             }
         }
@@ -171,50 +180,51 @@ impl Log {
 
     /// Applies a log entry that an earlier process wrote. If the entry is not known to have been synced, it is queued
     /// to be written again, because it may exist only in the page cache.
-    fn replay(&mut self, entry: LogEntry, bytes: &[u8]) {
-        if entry.number < self.next {
+    fn replay_entry(&mut self, entry: LogEntry, bytes: &[u8]) {
+        if entry.number < self.next_entry {
             return;
         }
-        if entry.number > self.next {
+        if entry.number > self.next_entry {
             // The very first entry, or the first after a gap.
-            self.recent.clear();
-            (self.synced, self.recent_bytes) = (entry.number, 0);
+            self.unsynced_entries.clear();
+            self.first_unsynced = entry.number;
+            self.recent_bytes = 0;
         }
-        self.next = entry.number + 1;
+        self.next_entry = entry.number + 1;
         self.recent_bytes += bytes.len();
-        self.recent.push_back(Bytes::copy_from_slice(bytes));
+        self.unsynced_entries.push_back(Bytes::copy_from_slice(bytes));
         self.note_synced(entry.synced);
-        entry.changes.into_iter().for_each(|op| self.apply(op));
+        entry.changes.into_iter().for_each(|op| self.apply_to_table(op));
     }
 
     /// Appends a batch of changes to the CDR log as one atomic entry, and passes that entry to `note`. It does not
     /// touch the disk.
-    pub(crate) fn append(
+    pub(crate) fn append_batch(
         &mut self,
         batch: KeyValueBatch,
         note: impl FnOnce(&Bytes, &[KeyValueOp]),
     ) -> Result<(), Error> {
-        let entry = self.queue(&batch.0)?;
+        let entry = self.queue_entry(&batch.0)?;
         note(&entry, &batch.0);
-        if let Some((first_row, _)) = batch.0.iter().find_map(KeyValueOp::finished) {
-            self.unsynced_rows.push_back((self.next - 1, first_row));
+        if let Some((first_row, _)) = batch.0.iter().find_map(KeyValueOp::finished_row) {
+            self.unsynced_rows.push_back((self.next_entry - 1, first_row));
         }
-        batch.0.into_iter().for_each(|op| self.apply(op));
+        batch.0.into_iter().for_each(|op| self.apply_to_table(op));
         Ok(())
     }
 
-    fn queue(&mut self, changes: &[KeyValueOp]) -> Result<Bytes, Error> {
+    fn queue_entry(&mut self, changes: &[KeyValueOp]) -> Result<Bytes, Error> {
         if self.recent_bytes > MAX_UNWRITTEN_BYTES {
-            return Err(failed("too many writes are waiting for the disk"));
+            return Err(storage_error("too many writes are waiting for the disk"));
         }
-        let entry = encode(self.next, self.synced, changes)?;
+        let entry = encode(self.next_entry, self.first_unsynced, changes)?;
         if self.is_behind() {
             metrics::counter!("tandem_cdr_failed_total").increment(1);
         }
-        self.next += 1;
+        self.next_entry += 1;
         self.recent_bytes += entry.len();
-        self.recent.push_back(entry.clone());
-        if self.recent_bytes > BACKPRESSURE_BYTES && !self.refuses.swap(true, Ordering::AcqRel) {
+        self.unsynced_entries.push_back(entry.clone());
+        if self.recent_bytes > BACKPRESSURE_BYTES && !self.is_failing.swap(true, Ordering::AcqRel) {
             // Set the gauge here, because the syncing task may be blocked on the disk and would report it late.
             metrics::gauge!("tandem_cdr_storing").set(0.0);
             tracing::error!("cdr: the disk is too slow; rejecting new calls until it catches up");
@@ -224,7 +234,7 @@ impl Log {
 
     /// Whether entries wait to be written to a working segment.
     pub(crate) const fn has_pending_write(&self) -> bool {
-        self.file.is_some() && self.written < self.next
+        self.file.is_some() && self.first_unwritten < self.next_entry
     }
 
     /// The oldest of those entries. The active segment must not change until [`Self::finish_write`].
@@ -232,22 +242,22 @@ impl Log {
         if !self.has_pending_write() {
             return None;
         }
-        let (bytes, next) = self.recent(self.written, MAX_WRITE_BYTES);
+        let (bytes, next) = self.read_unsynced_entries(self.first_unwritten, MAX_WRITE_BYTES);
         Some(PendingWrite { file: self.file.clone()?, bytes, next })
     }
 
     /// Records the result of a write.
     pub(crate) fn finish_write(&mut self, write: &PendingWrite, result: std::io::Result<()>) {
         if let Err(error) = result {
-            return self.refuse(&error);
+            return self.on_write_failure(&error);
         }
-        self.written = write.next;
+        self.first_unwritten = write.next;
         if let Some(mut active) = self.segments.last_entry() {
             active.get_mut().bytes += write.bytes.len() as u64;
         }
     }
 
-    fn apply(&mut self, op: KeyValueOp) {
+    fn apply_to_table(&mut self, op: KeyValueOp) {
         let size = |key: &[u8], value: &[u8]| (ENTRY_HEADER_BYTES + key.len() + value.len()) as u64;
         match op {
             KeyValueOp::Put(key, value) => match row_number(&key) {
@@ -285,11 +295,11 @@ impl Log {
     }
 
     /// Handles a failed write or sync.
-    pub(crate) fn refuse(&mut self, error: &std::io::Error) {
+    pub(crate) fn on_write_failure(&mut self, error: &std::io::Error) {
         if self.file.take().is_some() {
             metrics::counter!("tandem_cdr_failed_total").increment(1);
             // Log only once; there are many retries before the disk recovers.
-            if !self.refuses.swap(true, Ordering::AcqRel) {
+            if !self.is_failing.swap(true, Ordering::AcqRel) {
                 tracing::error!(
                     %error,
                     "cdr: failed to store CDRs; keeping them in memory and rejecting new calls until they are written"
@@ -310,17 +320,17 @@ impl Log {
 
     /// The number of the next entry.
     pub(crate) const fn next_entry(&self) -> u64 {
-        self.next
+        self.next_entry
     }
 
     /// Entries below this number are written.
-    pub(crate) const fn written(&self) -> u64 {
-        self.written
+    pub(crate) const fn first_unwritten_entry(&self) -> u64 {
+        self.first_unwritten
     }
 
     /// Entries below this number are synced.
-    pub(crate) const fn synced(&self) -> u64 {
-        self.synced
+    pub(crate) const fn first_unsynced_entry(&self) -> u64 {
+        self.first_unsynced
     }
 
     /// The finished rows below this number are synced.
@@ -331,28 +341,30 @@ impl Log {
     /// Frees the finished rows in memory that their readers have consumed.
     pub(crate) fn release_recent_rows(&mut self) {
         let cursors = self.table.range::<[u8], _>((Bound::Included(&b"c"[..]), Bound::Excluded(&b"d"[..])));
-        self.recent_rows.release(cursors.map(|(_, cursor)| number_of(cursor)));
+        self.recent_rows.release_consumed_rows(cursors.map(|(_, cursor)| number_of(cursor)));
     }
 
     /// Marks the entries below `next` as synced.
     pub(crate) fn note_synced(&mut self, next: u64) {
-        while self.synced < next
-            && let Some(entry) = self.recent.pop_front()
+        while self.first_unsynced < next
+            && let Some(entry) = self.unsynced_entries.pop_front()
         {
-            self.synced += 1;
+            self.first_unsynced += 1;
             self.recent_bytes -= entry.len();
         }
-        while self.unsynced_rows.pop_front_if(|(entry, _)| *entry < self.synced).is_some() {}
-        if !self.is_behind() && self.recent_bytes <= BACKPRESSURE_BYTES && self.refuses.swap(false, Ordering::AcqRel) {
+        while self.unsynced_rows.pop_front_if(|(entry, _)| *entry < self.first_unsynced).is_some() {}
+        if !self.is_behind() && self.recent_bytes <= BACKPRESSURE_BYTES && self.is_failing.swap(false, Ordering::AcqRel)
+        {
             tracing::info!("cdr: storage has recovered; this process lost no CDRs");
         }
     }
 
     /// Returns about `limit` bytes of unsynced entries starting at `from`, and the next entry number.
-    pub(crate) fn recent(&self, from: u64, limit: usize) -> (Vec<u8>, u64) {
-        let (mut bytes, mut next) = (Vec::new(), from);
-        let skipped = usize::try_from(from.saturating_sub(self.synced)).unwrap_or(usize::MAX);
-        for entry in self.recent.iter().skip(skipped) {
+    pub(crate) fn read_unsynced_entries(&self, from: u64, limit: usize) -> (Vec<u8>, u64) {
+        let mut bytes = Vec::new();
+        let mut next = from;
+        let skipped = usize::try_from(from.saturating_sub(self.first_unsynced)).unwrap_or(usize::MAX);
+        for entry in self.unsynced_entries.iter().skip(skipped) {
             if bytes.len() >= limit {
                 break;
             }
@@ -363,9 +375,9 @@ impl Log {
     }
 
     /// The entries that may exist only in memory.
-    pub(crate) fn unwritten(&self) -> impl Iterator<Item = &Bytes> {
-        let on_disk = if self.is_behind() { 0 } else { self.written - self.synced };
-        self.recent.iter().skip(usize::try_from(on_disk).unwrap_or(usize::MAX))
+    pub(crate) fn unwritten_entries(&self) -> impl Iterator<Item = &Bytes> {
+        let on_disk = if self.is_behind() { 0 } else { self.first_unwritten - self.first_unsynced };
+        self.unsynced_entries.iter().skip(usize::try_from(on_disk).unwrap_or(usize::MAX))
     }
 
     /// Allocates the next segment number, and estimates the segment's initial size.
@@ -375,24 +387,24 @@ impl Log {
     }
 
     /// Makes this the active segment. It must already contain the unsynced entries below `written`.
-    pub(crate) fn begin(&mut self, number: u64, file: SegmentFile, segment: SegmentInfo, written: u64) {
-        self.written = written;
+    pub(crate) fn activate_segment(&mut self, number: u64, file: SegmentFile, segment: SegmentInfo, written: u64) {
+        self.first_unwritten = written;
         if let Some(mut former) = self.segments.last_entry() {
             former.get_mut().rows = self.next_row;
         }
         self.segments.insert(number, segment);
         self.file = Some(file);
-        self.carrying = Some(Vec::new());
+        self.table_copy_cursor = Some(Vec::new());
     }
 
     /// Abandons a log segment that could not be created. Nothing is lost, because its entries are also in memory.
-    pub(crate) fn give_up(&mut self, number: u64) {
+    pub(crate) fn abandon_segment(&mut self, number: u64) {
         self.segments.remove(&number);
         self.left_over.push(number);
     }
 
     /// Forgets a segment whose file is gone.
-    pub(crate) fn forget(&mut self, number: u64) {
+    pub(crate) fn forget_segment(&mut self, number: u64) {
         self.segments.remove(&number);
         self.left_over.retain(|left| *left != number);
     }
@@ -407,30 +419,35 @@ impl Log {
         self.segments.range(number..).next().map(|(number, segment)| (*number, *segment))
     }
 
-    /// Records that a segment is preallocated up to `room`.
-    pub(crate) fn has_room_to(&mut self, number: u64, room: u64) {
+    /// Records that a segment is preallocated up to `space_bytes`.
+    pub(crate) fn note_preallocated(&mut self, number: u64, space_bytes: u64) {
         if let Some(segment) = self.segments.get_mut(&number) {
-            segment.room = segment.room.max(room);
+            segment.preallocated_bytes = segment.preallocated_bytes.max(space_bytes);
         }
     }
 
     /// Whether the active segment is long enough that a new one should be started.
-    pub(crate) fn is_long(&self) -> bool {
+    pub(crate) fn is_active_segment_full(&self) -> bool {
         !self.is_behind()
             && self.last_segment().is_some_and(|(_, last)| last.bytes > SEGMENT_BYTES.max(2 * self.table_bytes))
     }
 
     /// An upper bound on the bytes of the log's in-memory table that are still to be rewritten into the active segment.
-    pub(crate) fn to_carry(&self) -> u64 {
-        self.carrying.as_ref().map_or(0, |_| self.table_bytes)
+    pub(crate) fn table_bytes_to_copy(&self) -> u64 {
+        self.table_copy_cursor.as_ref().map_or(0, |_| self.table_bytes)
     }
 
     /// Copies the next range of keys from the log's in-memory table into the active segment, and returns whether more
     /// remain. It also records that all other keys in that range are deleted. Otherwise, losing a deletion in an
     /// earlier segment could bring back the provisional CDR of an ended call.
-    pub(crate) fn carry(&mut self) -> Result<bool, Error> {
-        let Some(from) = self.carrying.clone().filter(|_| !self.is_behind()) else { return Ok(false) };
-        let (mut page, mut bytes, mut next) = (Vec::new(), 0, None);
+    pub(crate) fn copy_next_table_range(&mut self) -> Result<bool, Error> {
+        let Some(from) = self.table_copy_cursor.clone() else { return Ok(false) };
+        if self.is_behind() {
+            return Ok(false);
+        }
+        let mut page = Vec::new();
+        let mut bytes = 0;
+        let mut next = None;
         for (key, value) in self.table.range(from.clone()..) {
             if bytes >= SEGMENT_REWRITE_CHUNK_BYTES {
                 next = Some(key.clone());
@@ -441,19 +458,21 @@ impl Log {
         }
         let behind = next.clone().unwrap_or_else(|| vec![u8::MAX]);
         page.insert(0, KeyValueOp::DeleteRange(from, behind));
-        self.queue(&page)?;
-        self.carrying = next;
-        Ok(self.carrying.is_some())
+        self.queue_entry(&page)?;
+        self.table_copy_cursor = next;
+        Ok(self.table_copy_cursor.is_some())
     }
 
     /// Lists the log segments that are no longer needed. Delete them in the listed order, because a later segment may
     /// undo an earlier one's changes. Call this only when everything written so far is synced.
-    pub(crate) fn passed_segments(&mut self) -> Vec<u64> {
+    pub(crate) fn list_obsolete_segments(&mut self) -> Vec<u64> {
         self.forget_withdrawn();
-        if let (None, Some((last, _))) = (&self.carrying, self.last_segment()) {
+        if let (None, Some((last, _))) = (&self.table_copy_cursor, self.last_segment()) {
             self.whole_from = last;
         }
-        let (files, passed, mut bytes) = (self.cursor(CSV_READER_NAME), self.passed(), self.bytes());
+        let files = self.reader_cursor(CSV_READER_NAME);
+        let passed = self.first_unconsumed_row();
+        let mut bytes = self.total_bytes();
         if passed < files && bytes > MAX_LOG_BYTES / 2 {
             tracing::error!(
                 bytes,
@@ -469,46 +488,46 @@ impl Log {
     }
 
     fn forget_withdrawn(&mut self) {
-        self.withdrawn = self.withdrawn.split_off(&self.passed());
+        self.withdrawn = self.withdrawn.split_off(&self.first_unconsumed_row());
     }
 
     /// All readers have consumed the finished rows below this number.
-    fn passed(&self) -> u64 {
-        let readers = self.from(b"c").take_while(|(key, _)| key.starts_with(b"c"));
+    fn first_unconsumed_row(&self) -> u64 {
+        let readers = self.entries_from(b"c").take_while(|(key, _)| key.starts_with(b"c"));
         readers
             .map(|(_, value)| number_of(value))
             .chain(self.first_unmirrored())
-            .fold(self.cursor(CSV_READER_NAME), u64::min)
+            .fold(self.reader_cursor(CSV_READER_NAME), u64::min)
     }
 
     /// The first row of the oldest CSV file that waits for its mirror.
     pub(crate) fn first_unmirrored(&self) -> Option<u64> {
-        file_number(self.from(&file_key(0)).next()?.0)
+        file_number(self.entries_from(&file_key(0)).next()?.0)
     }
 
     /// A reader's cursor: its first unconsumed finished row.
-    pub(crate) fn cursor(&self, reader: &str) -> u64 {
+    pub(crate) fn reader_cursor(&self, reader: &str) -> u64 {
         self.get(&cursor_key(reader)).map_or(0, number_of)
     }
 
     /// The total size of all segments.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub(crate) fn total_bytes(&self) -> u64 {
         self.segments.values().map(|segment| segment.bytes).sum()
     }
 
     /// The number of the next finished row.
-    pub(crate) const fn next_row(&self) -> u64 {
+    pub(crate) const fn next_row_number(&self) -> u64 {
         self.next_row
     }
 
     /// The number of finished rows not yet exported.
-    pub(crate) fn pending(&self) -> u64 {
-        let passed = self.cursor(CSV_READER_NAME);
+    pub(crate) fn unexported_row_count(&self) -> u64 {
+        let passed = self.reader_cursor(CSV_READER_NAME);
         self.next_row.saturating_sub(passed).saturating_sub(self.withdrawn.range(passed..).count() as u64)
     }
 
     /// The numbers of the finished CDR rows that were withdrawn before any reader consumed them.
-    pub(crate) const fn withdrawn(&self) -> &BTreeSet<u64> {
+    pub(crate) const fn withdrawn_rows(&self) -> &BTreeSet<u64> {
         &self.withdrawn
     }
 
@@ -517,7 +536,7 @@ impl Log {
     }
 
     /// Iterates over the log's in-memory table in order from `key`. Excludes finished rows.
-    pub(crate) fn from<'l>(&'l self, key: &[u8]) -> impl Iterator<Item = (&'l [u8], &'l [u8])> + use<'l> {
+    pub(crate) fn entries_from<'l>(&'l self, key: &[u8]) -> impl Iterator<Item = (&'l [u8], &'l [u8])> + use<'l> {
         let there = self.table.range::<[u8], _>((Bound::Included(key), Bound::Unbounded));
         there.map(|(key, value)| (key.as_slice(), &**value))
     }
@@ -531,7 +550,7 @@ impl Log {
 #[cfg(test)]
 impl Log {
     /// Redirects writes to `file`.
-    pub(crate) fn write_to(&mut self, file: SegmentFile) {
+    pub(crate) fn redirect_writes_to(&mut self, file: SegmentFile) {
         self.file = Some(file);
     }
 }
@@ -548,11 +567,11 @@ pub(crate) fn number_of(value: &[u8]) -> u64 {
 
 fn encode(number: u64, synced: u64, changes: &[KeyValueOp]) -> Result<Bytes, Error> {
     let mut entry = Vec::with_capacity(
-        ENTRY_HEADER_BYTES + TYPICAL_ENTRY_FRAMING_BYTES + changes.iter().map(KeyValueOp::size).sum::<usize>(),
+        ENTRY_HEADER_BYTES + TYPICAL_ENTRY_FRAMING_BYTES + changes.iter().map(KeyValueOp::size_bytes).sum::<usize>(),
     );
     entry.extend([0; ENTRY_HEADER_BYTES]);
-    let mut entry = postcard::to_io(&(number, synced, changes), entry).map_err(failed)?;
-    let length = u32::try_from(entry.len() - ENTRY_HEADER_BYTES).map_err(failed)?;
+    let mut entry = postcard::to_io(&(number, synced, changes), entry).map_err(storage_error)?;
+    let length = u32::try_from(entry.len() - ENTRY_HEADER_BYTES).map_err(storage_error)?;
     let sum = crc32fast::hash(&entry[ENTRY_HEADER_BYTES..]);
     entry[..4].copy_from_slice(&length.to_le_bytes());
     entry[4..ENTRY_HEADER_BYTES].copy_from_slice(&sum.to_le_bytes());
@@ -583,7 +602,7 @@ impl<'b> EntryIter<'b> {
     fn of_segment(bytes: &'b [u8], number: u64) -> Result<Self, Error> {
         let (kind, version) = SEGMENT_HEADER.split_at(SEGMENT_HEADER.len() - 1);
         match bytes.strip_prefix(kind).and_then(|rest| rest.first()) {
-            Some(found) if *found > version[0] => Err(failed(format_args!(
+            Some(found) if *found > version[0] => Err(storage_error(format_args!(
                 "segment {number} of the CDR log was written by a later version of Tandem (format {found}): run that version"
             ))),
             Some(found) if *found == version[0] => Ok(Self { bytes, at: SEGMENT_HEADER.len() }),
@@ -593,7 +612,7 @@ impl<'b> EntryIter<'b> {
     }
 
     /// The offset after the last complete entry read.
-    pub(crate) const fn at(&self) -> usize {
+    pub(crate) const fn offset(&self) -> usize {
         self.at
     }
 
@@ -620,6 +639,6 @@ impl Iterator for EntryIter<'_> {
 }
 
 /// The changes of one entry.
-pub(crate) fn changes(entry: &[u8]) -> Vec<KeyValueOp> {
+pub(crate) fn changes_of_entry(entry: &[u8]) -> Vec<KeyValueOp> {
     EntryIter::new(entry).next().map_or_else(Vec::new, |entry| entry.changes)
 }

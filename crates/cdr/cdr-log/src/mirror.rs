@@ -86,7 +86,7 @@ impl CsvMirrors {
     /// The disk fails.
     pub fn own_series(&self, node: &str) -> io::Result<String> {
         let stored = unless_absent(fs::read_to_string(self.root.join(OWN_CSV_SERIES_NAME_FILE)))?;
-        if let Some(series) = stored.filter(|series| writer(series) == node) {
+        if let Some(series) = stored.filter(|series| writer_of_series(series) == node) {
             return Ok(series);
         }
         let series = format!("{node}~{:x}", supervise::now().wall.0);
@@ -98,7 +98,7 @@ impl CsvMirrors {
     ///
     /// # Errors
     /// `series` is not the name of one.
-    pub fn folder(&self, series: &str) -> io::Result<PathBuf> {
+    pub fn mirror_directory(&self, series: &str) -> io::Result<PathBuf> {
         let is_valid = series.contains('~') && !series.contains('/');
         if is_valid { Ok(self.root.join(series)) } else { Err(ErrorKind::InvalidInput.into()) }
     }
@@ -107,11 +107,11 @@ impl CsvMirrors {
     ///
     /// # Errors
     /// The disk fails.
-    pub fn summaries(&self) -> io::Result<BTreeMap<String, CsvMirrorSummary>> {
+    pub fn list_summaries(&self) -> io::Result<BTreeMap<String, CsvMirrorSummary>> {
         let mut all = BTreeMap::new();
-        for series in names(&self.root)? {
-            if let Ok(folder) = self.folder(&series) {
-                all.insert(series, summary(&folder)?);
+        for series in list_names(&self.root)? {
+            if let Ok(folder) = self.mirror_directory(&series) {
+                all.insert(series, read_summary(&folder)?);
             }
         }
         all.retain(|_, summary| summary.files > 0);
@@ -120,38 +120,40 @@ impl CsvMirrors {
 
     /// Where a rebuilt file waits to be added to its mirror. Creates the directory.
     pub(crate) fn rebuilt_path(&self, series: &str, id: &str) -> io::Result<PathBuf> {
-        let folder = self.folder(series).map(|_| self.root.join(REBUILT_CSV_DIR).join(series))?;
+        let folder = self.mirror_directory(series).map(|_| self.root.join(REBUILT_CSV_DIR).join(series))?;
         fs::create_dir_all(&folder)?;
-        path(&folder, id)
+        file_path(&folder, id)
     }
 
     /// The directory of each series with files that were rebuilt after their writer's removal.
     ///
     /// # Errors
     /// The disk fails.
-    pub fn rebuilt(&self) -> io::Result<Vec<(PathBuf, String)>> {
+    pub fn list_rebuilt_series(&self) -> io::Result<Vec<(PathBuf, String)>> {
         let root = self.root.join(REBUILT_CSV_DIR);
-        Ok(names(&root)?.into_iter().map(|series| (root.join(&series), series)).collect())
+        Ok(list_names(&root)?.into_iter().map(|series| (root.join(&series), series)).collect())
     }
 
     /// Applies an update durably, and returns the ID of the mirror's newest file.
     ///
     /// # Errors
     /// The update is invalid, or the disk fails or has too little space.
-    pub fn apply(&self, update: &CsvMirrorUpdate) -> io::Result<String> {
-        let (_writing, folder) = (self.writing.lock(), self.folder(&update.series)?);
-        let old = summary(&folder)?;
+    pub fn apply_update(&self, update: &CsvMirrorUpdate) -> io::Result<String> {
+        let _writing = self.writing.lock();
+        let folder = self.mirror_directory(&update.series)?;
+        let old = read_summary(&folder)?;
         let mut new = old.clone();
         if !update.pieces.is_empty() && update.after == old.newest {
             fs::create_dir_all(&folder)?;
-            check_room(&folder, old.bytes)?;
-            update.pieces.iter().try_for_each(|piece| write(&folder, piece, &mut new))?;
+            check_free_space(&folder, old.bytes)?;
+            update.pieces.iter().try_for_each(|piece| write_chunk(&folder, piece, &mut new))?;
             csv_file::sync_folder(&folder)?;
         }
         if let Some(keep_from) = &update.keep_from {
-            let CsvFileListing { files, selected: unwanted, .. } = select(&folder, |id| id < keep_from.as_str())?;
+            let CsvFileListing { files, selected: unwanted, .. } =
+                select_file_ids(&folder, |id| id < keep_from.as_str())?;
             for id in &unwanted {
-                let path = path(&folder, id)?;
+                let path = file_path(&folder, id)?;
                 new.bytes = new.bytes.saturating_sub(fs::metadata(&path)?.len());
                 fs::remove_file(path)?;
             }
@@ -169,25 +171,25 @@ impl CsvMirrors {
 
 /// The name of the node that wrote a series.
 #[must_use]
-pub fn writer(series: &str) -> &str {
+pub fn writer_of_series(series: &str) -> &str {
     series.rsplit_once('~').map_or("", |(node, _)| node)
 }
 
 /// Sorts between the IDs of the files from before and after `time`.
 #[must_use]
 pub fn id_at(time: Wall) -> String {
-    csv_file::stamp(&csv_file::time_text(time))
+    csv_file::file_timestamp(&crate::csv_row::time_text(time))
 }
 
 /// The IDs of the CDR files in a directory, in order.
 ///
 /// # Errors
 /// The disk fails.
-pub fn list(folder: &Path) -> io::Result<Vec<String>> {
-    Ok(select(folder, |_| true)?.selected)
+pub fn list_file_ids(folder: &Path) -> io::Result<Vec<String>> {
+    Ok(select_file_ids(folder, |_| true)?.selected)
 }
 
-/// The result of [`select`].
+/// The result of [`select_file_ids`].
 #[derive(PartialEq, Eq, Debug)]
 pub struct CsvFileListing {
     /// The number of all CDR files.
@@ -202,7 +204,7 @@ pub struct CsvFileListing {
 ///
 /// # Errors
 /// The disk fails.
-pub fn select(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<CsvFileListing> {
+pub fn select_file_ids(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<CsvFileListing> {
     let mut listing = CsvFileListing { files: 0, oldest: MAX_FILE_ID_SENTINEL.to_owned(), selected: Vec::new() };
     for entry in unless_absent(fs::read_dir(folder))?.into_iter().flatten() {
         let Some(id) = csv_file::id(&entry?.file_name().to_string_lossy()) else { continue };
@@ -222,9 +224,9 @@ pub fn select(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<Csv
 /// # Errors
 /// The disk fails.
 pub fn trim_rebuilt(folder: &Path, newest: &str) -> io::Result<Vec<String>> {
-    let mut ids = list(folder)?;
+    let mut ids = list_file_ids(folder)?;
     let rest = ids.split_off(ids.partition_point(|id| id.as_str() <= newest));
-    ids.iter().try_for_each(|id| fs::remove_file(path(folder, id)?))?;
+    ids.iter().try_for_each(|id| fs::remove_file(file_path(folder, id)?))?;
     // This fails while any file is left or being written.
     let _ = fs::remove_dir(folder);
     Ok(rest)
@@ -234,24 +236,26 @@ pub fn trim_rebuilt(folder: &Path, newest: &str) -> io::Result<Vec<String>> {
 ///
 /// # Errors
 /// The disk fails, or a file has been collected.
-pub fn read(folder: &Path, ids: Vec<String>, mut offset: u64) -> io::Result<Vec<CsvFileChunk>> {
-    let (mut pieces, mut room) = (Vec::new(), MAX_MIRROR_UPDATE_BYTES);
+pub fn read_chunks(folder: &Path, ids: Vec<String>, mut offset: u64) -> io::Result<Vec<CsvFileChunk>> {
+    let mut pieces = Vec::new();
+    let mut space_bytes = MAX_MIRROR_UPDATE_BYTES;
     for id in ids {
-        let file = File::open(path(folder, &id)?)?;
+        let file = File::open(file_path(folder, &id)?)?;
         let left = file.metadata()?.len().saturating_sub(offset);
-        let mut content = vec![0; left.min(room) as usize];
+        let mut content = vec![0; left.min(space_bytes) as usize];
         file.read_exact_at(&mut content, offset)?;
-        pieces.push(CsvFileChunk { id, offset, content: content.into(), is_last: left <= room });
-        (offset, room) = (0, room.saturating_sub(left));
-        if room == 0 {
+        pieces.push(CsvFileChunk { id, offset, content: content.into(), is_last: left <= space_bytes });
+        offset = 0;
+        space_bytes = space_bytes.saturating_sub(left);
+        if space_bytes == 0 {
             break;
         }
     }
     Ok(pieces)
 }
 
-fn write(folder: &Path, piece: &CsvFileChunk, summary: &mut CsvMirrorSummary) -> io::Result<()> {
-    let path = path(folder, &piece.id)?;
+fn write_chunk(folder: &Path, piece: &CsvFileChunk, summary: &mut CsvMirrorSummary) -> io::Result<()> {
+    let path = file_path(folder, &piece.id)?;
     let unfinished = path.with_extension("part");
     let file = File::options().write(true).create(true).truncate(piece.offset == 0).open(&unfinished)?;
     if file.metadata()?.len() < piece.offset || piece.id <= summary.newest {
@@ -269,24 +273,24 @@ fn write(folder: &Path, piece: &CsvFileChunk, summary: &mut CsvMirrorSummary) ->
 
 /// A node rejects calls when its disk is full, so a mirror leaves as much free as it takes, up to a quarter of the
 /// disk.
-fn check_room(folder: &Path, taken: u64) -> io::Result<()> {
+fn check_free_space(folder: &Path, taken: u64) -> io::Result<()> {
     let disk = rustix::fs::statvfs(folder)?;
     let [free, size] = [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize));
     if free < (MIRROR_MIN_FREE_BYTES + taken).min(size / 4) { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
 }
 
 /// A damaged summary reads as empty, so the files are copied again.
-fn summary(folder: &Path) -> io::Result<CsvMirrorSummary> {
+fn read_summary(folder: &Path) -> io::Result<CsvMirrorSummary> {
     let stored = unless_absent(fs::read(folder.join(MIRROR_SUMMARY_FILE)))?;
     Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
 }
 
-fn path(folder: &Path, id: &str) -> io::Result<PathBuf> {
+fn file_path(folder: &Path, id: &str) -> io::Result<PathBuf> {
     let parts = id.split_once('/').filter(|(_, name)| csv_file::id(name).is_some_and(|it| it == id));
     parts.map(|(_, name)| folder.join(name)).ok_or_else(|| ErrorKind::InvalidInput.into())
 }
 
-fn names(folder: &Path) -> io::Result<Vec<String>> {
+fn list_names(folder: &Path) -> io::Result<Vec<String>> {
     let entries = unless_absent(fs::read_dir(folder))?.into_iter().flatten();
     entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
@@ -305,18 +309,20 @@ mod tests {
     #[test]
     fn a_mirror_takes_whole_files_in_order_and_follows_the_collector() {
         let dir = tempfile::tempdir().unwrap();
-        let (source, mirrors) = (dir.path(), CsvMirrors::new(dir.path()));
+        let source = dir.path();
+        let mirrors = CsvMirrors::new(dir.path());
         let contents = [vec![1; 10], (0..MAX_MIRROR_UPDATE_BYTES).map(|at| (at % 251) as u8).collect()];
         for (first, content) in (0..).zip(&contents) {
             fs::write(source.join(csv_file::name("a", "20260101T000000Z", first)), content).unwrap();
         }
-        let (ids, series) = (list(source).unwrap(), mirrors.own_series("a").unwrap());
-        let newer = select(source, |id| id > ids[0].as_str()).unwrap();
+        let ids = list_file_ids(source).unwrap();
+        let series = mirrors.own_series("a").unwrap();
+        let newer = select_file_ids(source, |id| id > ids[0].as_str()).unwrap();
         assert_eq!(newer, CsvFileListing { files: 2, oldest: ids[0].clone(), selected: ids[1..].into() });
         let apply = |after: &str, pieces: &[CsvFileChunk], keep_from: Option<&str>| {
             let keep_from = keep_from.map(str::to_owned);
             mirrors
-                .apply(&CsvMirrorUpdate {
+                .apply_update(&CsvMirrorUpdate {
                     series: series.clone(),
                     after: after.into(),
                     pieces: pieces.into(),
@@ -324,22 +330,20 @@ mod tests {
                 })
                 .ok()
         };
-        let (head, rest) = (
-            read(source, ids.clone(), 0).unwrap(),
-            read(source, ids[1..].into(), MAX_MIRROR_UPDATE_BYTES - 10).unwrap(),
-        );
+        let head = read_chunks(source, ids.clone(), 0).unwrap();
+        let rest = read_chunks(source, ids[1..].into(), MAX_MIRROR_UPDATE_BYTES - 10).unwrap();
         assert_eq!(apply(&ids[0], &rest, None).unwrap(), "", "it lacks the file before");
         assert_eq!(apply("", &rest, None), None, "it lacks the piece before");
         assert_eq!(apply("", &[CsvFileChunk { id: ids[0].replace('/', "/../"), ..head[0].clone() }], None), None);
         assert_eq!(apply("", &head, None).unwrap(), ids[0]);
         assert_eq!(apply(&ids[0], &rest, Some(&ids[1])).unwrap(), ids[1]);
-        let folder = mirrors.folder(&series).unwrap();
-        assert!(fs::read(path(&folder, &ids[1]).unwrap()).unwrap() == contents[1]);
+        let folder = mirrors.mirror_directory(&series).unwrap();
+        assert!(fs::read(file_path(&folder, &ids[1]).unwrap()).unwrap() == contents[1]);
         assert_eq!(
-            mirrors.summaries().unwrap()[&series],
+            mirrors.list_summaries().unwrap()[&series],
             CsvMirrorSummary { newest: ids[1].clone(), files: 1, bytes: MAX_MIRROR_UPDATE_BYTES }
         );
         assert_eq!((apply("", &[], Some(MAX_FILE_ID_SENTINEL)), folder.exists()), (Some(String::new()), false));
-        assert!(mirrors.folder("../a~1").is_err() && mirrors.own_series("a").unwrap() == series);
+        assert!(mirrors.mirror_directory("../a~1").is_err() && mirrors.own_series("a").unwrap() == series);
     }
 }

@@ -8,13 +8,13 @@
 
 use crate::Handle;
 use crate::cluster::{ClusterAccess, ObservationMergeState, TakeoverClaims};
-use crate::csv_file::CsvRowBuffers;
+use crate::csv_row::CsvRowBuffers;
 use crate::finished_row::{FinishedRow, OriginNode};
 use crate::op::KeyValueBatch;
 use crate::outbox::Outbox;
 use crate::outbox::orphans::TAKEOVER_RETENTION;
 use crate::outbox::owner::is_former;
-use crate::removed_nodes::others;
+use crate::removed_nodes::other_members;
 use crate::wire::{self, InterNodeMessage};
 use call_record::CallId;
 use call_record::CdrRow;
@@ -57,7 +57,7 @@ struct CallMergeGuard<'o> {
 
 impl Drop for CallMergeGuard<'_> {
     fn drop(&mut self) {
-        self.outbox.state().merging.clear();
+        self.outbox.lock_state().merging.clear();
     }
 }
 
@@ -73,7 +73,7 @@ impl CallMergeGuard<'_> {
 
 impl Handle {
     /// Names the history that observations are compared with, for as long as the caller keeps it.
-    pub fn merge_with(&self, history: &Arc<dyn CallIndex>) {
+    pub fn set_history(&self, history: &Arc<dyn CallIndex>) {
         *self.merger.history.lock() = Some(Arc::downgrade(history));
     }
 
@@ -84,13 +84,15 @@ impl Handle {
 
     /// Starts merging this node's orphaned rows in the background, if it has any and is not doing so yet.
     pub fn merge_observations(&self, cluster: Arc<dyn ClusterAccess>) {
-        if self.observations_len() == 0 || !cluster.is_settled() {
+        if self.observation_count() == 0 || !cluster.has_finished_starting() {
             return;
         }
-        let (records, Ok(mut warned)) = (self.clone(), Arc::clone(&self.merger.round).try_lock_owned()) else { return };
+        let Ok(mut warned) = Arc::clone(&self.merger.round).try_lock_owned() else { return };
+        let records = self.clone();
         supervise::spawn(async move {
             let merged = supervise::catch_panic("cdr_takeover", records.merge_orphans(&*cluster)).await;
-            let (now, calls) = (supervise::now().mono, records.waiting_len());
+            let now = supervise::now().mono;
+            let calls = records.waiting_call_count();
             if let Some(Err(why)) = merged
                 && calls > 0
                 && warned.is_none_or(|last| now.since(last) >= UNMERGED_CALLS_WARNING_INTERVAL)
@@ -106,13 +108,14 @@ impl Handle {
     ///
     /// # Errors
     /// Returns why some rows have to be imported again later.
-    pub async fn import(
+    pub async fn import_rows(
         &self,
         cluster: &dyn ClusterAccess,
         history: Arc<dyn CallIndex>,
         rows: Vec<Cdr>,
     ) -> Result<(), String> {
-        let (_round, mut by_call) = (self.merger.round.lock().await, BTreeMap::<CallId, Vec<FinishedRow>>::new());
+        let _round = self.merger.round.lock().await;
+        let mut by_call = BTreeMap::<CallId, Vec<FinishedRow>>::new();
         for row in rows {
             let Some(call) = CallId::parse(row.get(Column::CallId).as_bytes()) else {
                 tracing::warn!(id = row.id(), "cdr: an added CDR has no valid `call_id`; it is not loaded");
@@ -123,18 +126,21 @@ impl Handle {
             by_call.entry(call).or_default().push(found);
         }
         for calls in Vec::from_iter(by_call.keys().copied()).chunks(MAX_CALLS_PER_MERGE_QUERY) {
-            let claim = self.claim(cluster, calls).await?;
+            let claim = self.claim_calls(cluster, calls).await?;
             if !claim.has_history() {
                 return Err("a node needs an upgrade, or has the history switched off".to_owned());
             }
             let observed = Vec::from_iter(claim.calls.iter().filter_map(|call| by_call.remove_entry(call)));
             let mut known = self.known_rows(cluster, &claim, &history, &observed).await?;
             for (call, rows) in observed {
-                let added = self.additions(known.remove(&call).unwrap_or_default(), rows);
-                self.outbox.state().append(KeyValueBatch::default(), &added).map_err(|error| error.to_string())?;
+                let added = self.rows_to_add(known.remove(&call).unwrap_or_default(), rows);
+                self.outbox
+                    .lock_state()
+                    .append_foreign_rows(KeyValueBatch::default(), &added)
+                    .map_err(|error| error.to_string())?;
             }
         }
-        crate::apart(Arc::clone(&self.outbox), Outbox::force)
+        crate::run_blocking(Arc::clone(&self.outbox), Outbox::sync_written_entries)
             .await
             .map_err(|it| it.to_string())?
             .map_err(|it| it.to_string())?;
@@ -142,37 +148,38 @@ impl Handle {
     }
 
     async fn merge_orphans(&self, cluster: &dyn ClusterAccess) -> Result<(), String> {
-        let calls = Vec::from_iter(self.outbox.state().orphans.keys().copied());
+        let calls = Vec::from_iter(self.outbox.lock_state().orphans.keys().copied());
         for calls in calls.chunks(MAX_CALLS_PER_MERGE_QUERY) {
-            let claim = self.claim(cluster, calls).await?;
+            let claim = self.claim_calls(cluster, calls).await?;
             let observed =
-                Vec::from_iter(claim.calls.iter().map(|call| (*call, self.outbox.state().observations(*call))));
-            let (mut history, mut known) = (None, BTreeMap::new());
-            if claim.has_history() && !self.outbox.options.alone {
+                Vec::from_iter(claim.calls.iter().map(|call| (*call, self.outbox.lock_state().orphaned_rows(*call))));
+            let mut history = None;
+            let mut known = BTreeMap::new();
+            if claim.has_history() && !self.outbox.options.is_standalone {
                 // The history starts after the call path, and stops before it.
                 let Some(running) = self.merger.history.lock().as_ref().and_then(Weak::upgrade) else { return Ok(()) };
                 known = self.known_rows(cluster, &claim, history.insert(running), &observed).await?;
             }
             for (call, rows) in observed {
                 // A removed node's replica may have added rows meanwhile.
-                if self.outbox.state().observations(call).len() != rows.len() {
+                if self.outbox.lock_state().orphaned_rows(call).len() != rows.len() {
                     continue;
                 }
                 let known = known.remove(&call).unwrap_or_default();
                 let is_covered =
-                    |history: &Arc<dyn CallIndex>| rows.iter().all(|row| history.covers(&self.columns(row)));
+                    |history: &Arc<dyn CallIndex>| rows.iter().all(|row| history.covers(&self.columns_of_row(row)));
                 let is_certain = known.iter().any(Cdr::is_final) || history.as_ref().is_some_and(is_covered);
                 let rows = if is_certain { rows } else { certainly_new(rows, claim.is_published(call)) };
-                let added = self.additions(known, rows);
-                self.outbox.state().replace_orphans(call, &added).map_err(|error| error.to_string())?;
+                let added = self.rows_to_add(known, rows);
+                self.outbox.lock_state().replace_orphans(call, &added).map_err(|error| error.to_string())?;
             }
         }
         Ok(())
     }
 
     /// The rows that the observations of one call add to its `known` ones.
-    fn additions(&self, mut known: Vec<Cdr>, observed: Vec<FinishedRow>) -> Vec<FinishedRow> {
-        let mut observed = Vec::from_iter(observed.into_iter().map(|found| (self.columns(&found), found)));
+    fn rows_to_add(&self, mut known: Vec<Cdr>, observed: Vec<FinishedRow>) -> Vec<FinishedRow> {
+        let mut observed = Vec::from_iter(observed.into_iter().map(|found| (self.columns_of_row(&found), found)));
         observed.sort_by_key(|(row, found)| {
             (row.is_correction(), row.is_final().then(|| Reverse(cdr::rank(row))), found.row.attempt)
         });
@@ -180,7 +187,7 @@ impl Handle {
         for (columns, found) in observed {
             let lasting = |duration_ms| {
                 let row = CdrRow { duration_ms, ended: Wall(found.row.answered?.0 + duration_ms), ..found.row.clone() };
-                Some(self.columns(&FinishedRow { row, ..found.clone() }))
+                Some(self.columns_of_row(&FinishedRow { row, ..found.clone() }))
             };
             let ownership =
                 if found.row.extension.is_ended_under_lease { CallOwnership::Certain } else { CallOwnership::InDoubt };
@@ -194,22 +201,24 @@ impl Handle {
         added
     }
 
-    fn columns(&self, found: &FinishedRow) -> Cdr {
+    fn columns_of_row(&self, found: &FinishedRow) -> Cdr {
         let options = &self.outbox.options;
-        CsvRowBuffers::default().cdr(&OriginNode { node: (*options.node).into(), site: (*options.site).into() }, found)
+        CsvRowBuffers::default()
+            .build_cdr(&OriginNode { node: (*options.node).into(), site: (*options.site).into() }, found)
     }
 
     /// Claims those of `calls` that are over on all nodes, and of which no other node has a truer observation.
-    async fn claim(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> Result<CallMergeGuard<'_>, String> {
+    async fn claim_calls(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> Result<CallMergeGuard<'_>, String> {
         let mut claim = CallMergeGuard { outbox: &self.outbox, calls: calls.to_vec(), replies: Vec::new() };
         // The second round also finds a call that has moved to a node after that node's first reply.
         for _ in 0..2 {
             claim.replies = self.ask_all(cluster, &claim.calls).await?;
-            let (replies, mut free) = (&claim.replies, Vec::new());
+            let replies = &claim.replies;
+            let mut free = Vec::new();
             for (index, call) in claim.calls.iter().enumerate() {
                 let rank = |(node, reply): &&(NodeId, TakeoverClaims)| {
                     let rank = reply.merge.as_ref().and_then(|state| state.ranks.get(index)).copied().unwrap_or(0);
-                    (rank, rank == 0 && *node == cluster.me(), *node)
+                    (rank, rank == 0 && *node == cluster.own_node_id(), *node)
                 };
                 let is_busy = |reply: &TakeoverClaims| match &reply.merge {
                     Some(state) => state.busy.contains(call),
@@ -218,17 +227,17 @@ impl Handle {
                 if replies.iter().any(|(_, reply)| is_busy(reply)) {
                     let is_continued = replies.iter().any(|(_, reply)| is_busy(reply) && reply.taken.contains(call));
                     self.outbox
-                        .state()
+                        .lock_state()
                         .orphans
                         .get_mut(call)
                         .into_iter()
                         .flatten()
                         .for_each(|it| it.is_continued = is_continued);
-                } else if replies.iter().max_by_key(rank).is_some_and(|(node, _)| *node == cluster.me()) {
+                } else if replies.iter().max_by_key(rank).is_some_and(|(node, _)| *node == cluster.own_node_id()) {
                     free.push(*call);
                 }
             }
-            self.outbox.state().merging = free.iter().copied().collect();
+            self.outbox.lock_state().merging = free.iter().copied().collect();
             claim.calls = free;
             if claim.calls.is_empty() {
                 break;
@@ -245,7 +254,8 @@ impl Handle {
         history: &Arc<dyn CallIndex>,
         observed: &[(CallId, Vec<FinishedRow>)],
     ) -> Result<BTreeMap<CallId, Vec<Cdr>>, String> {
-        let (deadline, mut known) = (supervise::now().mono + HISTORY_DELIVERY_TIMEOUT, BTreeMap::<_, Vec<_>>::new());
+        let deadline = supervise::now().mono + HISTORY_DELIVERY_TIMEOUT;
+        let mut known = BTreeMap::<_, Vec<_>>::new();
         if observed.is_empty() {
             return Ok(known);
         }
@@ -256,13 +266,11 @@ impl Handle {
                     return Err("the CDR history is behind".to_owned());
                 }
                 tokio::time::sleep(HISTORY_DELIVERY_POLL_INTERVAL).await;
-                stored = self.ask(cluster, node, &[]).await?.merge.and_then(|state| state.stored);
+                stored = self.ask_for_claims(cluster, node, &[]).await?.merge.and_then(|state| state.stored);
             }
         }
-        let (history, rows) = (
-            Arc::clone(history),
-            Vec::from_iter(observed.iter().flat_map(|(_, rows)| rows).map(|row| self.columns(row))),
-        );
+        let history = Arc::clone(history);
+        let rows = Vec::from_iter(observed.iter().flat_map(|(_, rows)| rows).map(|row| self.columns_of_row(row)));
         let found = supervise::on_own_thread("cdr_merge", move || history.rows_of_calls(&rows)).await;
         for row in found.ok_or("the CDR history has failed")?.map_err(|error| error.to_string())? {
             if let Some(call) = CallId::parse(row.get(Column::CallId).as_bytes()) {
@@ -274,52 +282,67 @@ impl Handle {
 
     async fn ask_all(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> Result<TakeoverClaimsByNode, String> {
         let mut replies = Vec::new();
-        for node in self.other_members(cluster).into_iter().chain([cluster.me()]) {
-            replies.push((node, self.ask(cluster, node, calls).await?));
+        for node in self.other_members(cluster).into_iter().chain([cluster.own_node_id()]) {
+            replies.push((node, self.ask_for_claims(cluster, node, calls).await?));
         }
         Ok(replies)
     }
 
-    async fn ask(&self, cluster: &dyn ClusterAccess, node: NodeId, calls: &[CallId]) -> Result<TakeoverClaims, String> {
-        if node == cluster.me() {
+    async fn ask_for_claims(
+        &self,
+        cluster: &dyn ClusterAccess,
+        node: NodeId,
+        calls: &[CallId],
+    ) -> Result<TakeoverClaims, String> {
+        if node == cluster.own_node_id() {
             return Ok(self.own_claims(cluster, calls));
         }
-        let query = InterNodeMessage::Where { calls: calls.to_vec() }.encode(cluster.encoding(node));
-        cluster.ask(node, query, MERGE_QUERY_TIMEOUT).await.as_deref().and_then(wire::decode).ok_or_else(|| {
-            let name = cluster.replicated().member(node).map(|member| member.name.to_string()).unwrap_or_default();
+        let query = InterNodeMessage::Where { calls: calls.to_vec() }.encode(cluster.body_encoding_for(node));
+        cluster.ask_node(node, query, MERGE_QUERY_TIMEOUT).await.as_deref().and_then(wire::decode).ok_or_else(|| {
+            let name =
+                cluster.replicated_state().member(node).map(|member| member.name.to_string()).unwrap_or_default();
             format!("node {name} does not respond; if it is permanently lost, run `tandem cluster remove`")
         })
     }
 
     fn other_members(&self, cluster: &dyn ClusterAccess) -> Vec<NodeId> {
-        if self.outbox.options.alone { Vec::new() } else { others(cluster) }
+        if self.outbox.options.is_standalone { Vec::new() } else { other_members(cluster) }
     }
 
     /// This node's reply to another that is about to merge these calls.
-    pub(crate) fn claims(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> TakeoverClaims {
-        let merging = Vec::from_iter(calls.iter().copied().filter(|call| self.outbox.state().merging.contains(call)));
+    pub(crate) fn merge_claims(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> TakeoverClaims {
+        let merging =
+            Vec::from_iter(calls.iter().copied().filter(|call| self.outbox.lock_state().merging.contains(call)));
         let mut claims = self.own_claims(cluster, calls);
         claims.merge.iter_mut().for_each(|state| state.busy.extend(&merging));
         claims
     }
 
     fn own_claims(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> TakeoverClaims {
-        let (replicated, mut merge) = (cluster.replicated(), ObservationMergeState::default());
-        let is_inheriting = self.outbox.state().kept.left(&replicated).iter().any(|(node, _)| !is_former(*node));
-        let may_find_rows = is_inheriting || !self.knows_its_past(self.other_members(cluster));
+        let replicated = cluster.replicated_state();
+        let mut merge = ObservationMergeState::default();
+        let is_inheriting = self
+            .outbox
+            .lock_state()
+            .replicas
+            .replicas_to_take_over(&replicated)
+            .iter()
+            .any(|(node, _)| !is_former(*node));
+        let may_find_rows = is_inheriting || !self.has_recovered_earlier_rows(self.other_members(cluster));
         for call in calls.iter().copied() {
-            let (has_call, state) = (cluster.has_call(call), self.outbox.state());
+            let has_call = cluster.has_call(call);
+            let state = self.outbox.lock_state();
             let is_busy =
-                may_find_rows || has_call || state.is_open(call) || state.kept.is_undecided(&replicated, call);
+                may_find_rows || has_call || state.is_open(call) || state.replicas.is_undecided(&replicated, call);
             merge.busy.extend(is_busy.then_some(call));
             merge.published.extend(state.has_published(call).then_some(call));
-            let observations = state.observations(call);
+            let observations = state.orphaned_rows(call);
             drop(state);
-            merge.ranks.push(observations.iter().map(|row| cdr::rank(&self.columns(row))).max().unwrap_or(0));
+            merge.ranks.push(observations.iter().map(|row| cdr::rank(&self.columns_of_row(row))).max().unwrap_or(0));
         }
         // Last, so that it covers the rows of every call that was not busy.
-        merge.written = self.next_row();
-        merge.stored = self.outbox.state().history_cursor();
+        merge.written = self.next_row_number();
+        merge.stored = self.outbox.lock_state().history_cursor();
         TakeoverClaims { merge: Some(merge), ..cluster.takeover_claims(calls) }
     }
 }
@@ -329,7 +352,8 @@ fn certainly_new(mut rows: Vec<FinishedRow>, is_published: bool) -> Vec<Finished
     let Some(last) = rows.iter().map(|found| &found.row).max_by_key(|row| row.ended).cloned() else { return rows };
     if Duration::from_millis(supervise::now().wall.0.saturating_sub(last.ended.0)) >= TAKEOVER_RETENTION {
         metrics::counter!("tandem_cdr_observations_total", "result" => "too_old").increment(rows.len() as u64);
-        let (call, payer) = (last.call, last.deal.as_ref().map_or("", |deal| &deal.payer));
+        let call = last.call;
+        let payer = last.deal.as_ref().map_or("", |rating| &rating.payer);
         tracing::warn!(%call, payer, last.duration_ms, "cdr: a call from before a failure is older than the history; it is not charged");
         rows.clear();
     } else if is_published {

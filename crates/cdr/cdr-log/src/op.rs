@@ -39,8 +39,8 @@ pub(crate) enum KeyValueOpRef<'b> {
 }
 
 impl KeyValueOpRef<'_> {
-    /// As [`KeyValueOp::finished`].
-    pub(crate) fn finished(&self) -> Option<(u64, &[u8])> {
+    /// As [`KeyValueOp::finished_row`].
+    pub(crate) fn finished_row(&self) -> Option<(u64, &[u8])> {
         let Self::Put(key, value) = *self else { return None };
         Some((row_number(key)?, value))
     }
@@ -57,7 +57,7 @@ const ROW_KEY_BYTES: usize = 10;
 
 impl KeyValueOp {
     /// Whether the change affects only what is replicated: rows, and the descriptions of unmirrored files.
-    pub(crate) fn is_of_rows(&self) -> bool {
+    pub(crate) fn changes_replicated_rows(&self) -> bool {
         let is_row = |key: &[u8]| matches!(key, [b'o' | b'q' | b'r', ..]) && key.len() <= ROW_KEY_BYTES;
         match self {
             Self::Put(key, _) | Self::Delete(key) => is_row(key),
@@ -66,13 +66,13 @@ impl KeyValueOp {
     }
 
     /// Whether the change concerns the description of an unmirrored file, which nodes before protocol 17 reject.
-    pub(crate) fn is_of_file(&self) -> bool {
+    pub(crate) fn changes_unmirrored_file(&self) -> bool {
         let (Self::Put(key, _) | Self::Delete(key) | Self::DeleteRange(_, key)) = self;
         file_number(key).is_some()
     }
 
     /// The bytes of its keys and value.
-    pub(crate) fn size(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         match self {
             Self::Put(first, second) | Self::DeleteRange(first, second) => first.len() + second.len(),
             Self::Delete(key) => key.len(),
@@ -80,7 +80,7 @@ impl KeyValueOp {
     }
 
     /// Returns the same operation with `prefix` prepended to its keys.
-    pub(crate) fn under(self, prefix: &[u8]) -> Self {
+    pub(crate) fn with_key_prefix(self, prefix: &[u8]) -> Self {
         match self {
             Self::Put(key, value) => Self::Put([prefix, &key].concat(), value),
             Self::Delete(key) => Self::Delete([prefix, &key].concat()),
@@ -89,7 +89,7 @@ impl KeyValueOp {
     }
 
     /// The number and value of the finished row that the change adds, if any.
-    pub(crate) fn finished(&self) -> Option<(u64, &[u8])> {
+    pub(crate) fn finished_row(&self) -> Option<(u64, &[u8])> {
         match self {
             Self::Put(key, value) => Some((row_number(key)?, value)),
             Self::Delete(_) | Self::DeleteRange(..) => None,
@@ -118,32 +118,32 @@ impl KeyValueBatch {
 
 /// The key of an open row.
 pub(crate) fn open_key(number: u64) -> [u8; 9] {
-    key(b'o', number)
+    numbered_key(b'o', number)
 }
 
 /// The key of a finished row.
 pub(crate) fn row_key(number: u64) -> [u8; 9] {
-    key(b'r', number)
+    numbered_key(b'r', number)
 }
 
 /// The number of a finished row; `None` for any other key.
 pub(crate) fn row_number(key: &[u8]) -> Option<u64> {
-    number(b'r', key)
+    number_in_key(b'r', key)
 }
 
 /// The key of the unmirrored file that begins with this row.
 pub(crate) fn file_key(first: u64) -> [u8; 9] {
-    key(b'q', first)
+    numbered_key(b'q', first)
 }
 
 /// The first row of an unmirrored file; `None` for any other key.
 pub(crate) fn file_number(key: &[u8]) -> Option<u64> {
-    number(b'q', key)
+    number_in_key(b'q', key)
 }
 
 /// The number of an open row; `None` for any other key.
 pub(crate) fn open_number(key: &[u8]) -> Option<u64> {
-    number(b'o', key)
+    number_in_key(b'o', key)
 }
 
 /// The key under which the metadata of another node's CDR replica is stored.
@@ -158,15 +158,18 @@ pub(crate) fn copied_key(node: NodeId, key: &[u8]) -> Vec<u8> {
     [&copy_key(node)[..], key].concat()
 }
 
-fn key(kind: u8, number: u64) -> [u8; 9] {
+fn numbered_key(kind: u8, number: u64) -> [u8; 9] {
     let mut key = [kind; 9];
     key[1..].copy_from_slice(&number.to_be_bytes());
     key
 }
 
-fn number(kind: u8, key: &[u8]) -> Option<u64> {
+fn number_in_key(kind: u8, key: &[u8]) -> Option<u64> {
     let (first, rest) = key.split_first()?;
-    rest.try_into().ok().filter(|_| *first == kind).map(u64::from_be_bytes)
+    if *first != kind {
+        return None;
+    }
+    rest.try_into().ok().map(u64::from_be_bytes)
 }
 
 #[cfg(test)]

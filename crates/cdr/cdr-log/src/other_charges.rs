@@ -30,8 +30,10 @@ pub(crate) struct OtherCharge {
 }
 
 /// Formats a CDR row's `other_charges` column; empty if the row has no such charges.
-pub(crate) fn written(row: &CdrRow) -> String {
-    let Some(deal) = row.deal.as_deref().filter(|deal| !deal.other_charges.is_empty()) else { return String::new() };
+pub(crate) fn format_column(row: &CdrRow) -> String {
+    let Some(rating) = row.deal.as_deref().filter(|rating| !rating.other_charges.is_empty()) else {
+        return String::new();
+    };
     let rated = |Charge { role, account, number, deck, tariff }: &Charge| {
         let billed = tariff.charge(row.duration_ms);
         OtherCharge {
@@ -47,11 +49,11 @@ pub(crate) fn written(row: &CdrRow) -> String {
             currency: tariff.currency.to_string(),
             increments: format!("{}/{}", tariff.initial, tariff.next),
             connect_fee: tariff.connect_fee.to_string(),
-            terms: crate::charge_terms::of(row, tariff),
+            terms: crate::charge_terms::terms_of_row(row, tariff),
         }
     };
     // Strings and integers always serialise.
-    serde_json::to_string(&deal.other_charges.iter().map(rated).collect::<Vec<_>>()).unwrap_or_default()
+    serde_json::to_string(&rating.other_charges.iter().map(rated).collect::<Vec<_>>()).unwrap_or_default()
 }
 
 /// Parses a value of the CDR column `other_charges`, and returns the charges that `account` pays.

@@ -21,10 +21,10 @@ mod writer;
 use super::Options;
 use super::backlog::ReplicationBacklog;
 use super::folder::SegmentDir;
-use super::log::{CSV_READER_NAME, Log, changes};
+use super::log::{CSV_READER_NAME, Log, changes_of_entry};
 use super::op::{KeyValueBatch, open_key, open_number, row_key};
-use crate::error::{Error, failed};
-use crate::finished_row::{FinishedRow, written};
+use crate::error::{Error, storage_error};
+use crate::finished_row::{FinishedRow, encode_own_row};
 use call_record::CallId;
 use call_record::{CdrRow, EndedBy};
 use files::ExportProgress;
@@ -43,7 +43,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use writer::{SegmentWriter, WriterState};
 
-/// The tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds. A crash adds it to the
+/// The tolerated difference between the wall clock and [`Outbox::steady_wall_time`], in milliseconds. A crash adds it to the
 /// billed time.
 const MAX_WALL_CLOCK_DRIFT_MS: u64 = 20;
 const HEARTBEAT_KEY: &[u8] = b"h";
@@ -59,23 +59,23 @@ pub(crate) struct Outbox {
     state: Arc<Mutex<OutboxState>>,
     pub(crate) writer: Arc<SegmentWriter>,
     /// Serialises syncs and segment creation. Never acquire it while holding `state`.
-    pub(super) forcing: Mutex<()>,
+    pub(super) sync_lock: Mutex<()>,
     /// The progress of the CSV export. This lock is held while files are written.
-    pub(super) files: Mutex<ExportProgress>,
+    pub(super) export_progress: Mutex<ExportProgress>,
     /// Announces the ID of each new CSV file.
     pub(super) new_files: tokio::sync::broadcast::Sender<String>,
     /// Whether there is space for every established call's final CDR and for CSV files.
     pub(super) has_room: AtomicBool,
     /// Whether some log entries exist only in memory because disk writes fail.
-    refuses: Arc<AtomicBool>,
+    is_failing: Arc<AtomicBool>,
     /// Whether the current sync, or else the last one, is overdue.
     pub(crate) is_stalled: AtomicBool,
     /// Whether this node is unable to merge its observations with the other nodes.
     pub(crate) is_cut_off: AtomicBool,
     opened: Now,
     /// When this process last wrote its heartbeat to the log, in seconds.
-    pub(super) beaten: AtomicU64,
-    pub(crate) written: Arc<WriteSignals>,
+    pub(super) last_heartbeat_s: AtomicU64,
+    pub(crate) write_signals: Arc<WriteSignals>,
 }
 
 /// Wakes the tasks that rest while nothing is written to the log.
@@ -89,7 +89,7 @@ pub(crate) struct WriteSignals {
 pub(crate) struct OutboxState {
     pub(crate) log: Log,
     /// The replication backlog.
-    pub(crate) lag: ReplicationBacklog,
+    pub(crate) backlog: ReplicationBacklog,
     /// The open CDR rows of the calls that this process carries.
     open: OpenRowIndex,
     /// The final CDR rows that are not finalised until the call's standbys confirm the end of the call.
@@ -99,15 +99,15 @@ pub(crate) struct OutboxState {
     /// The calls whose observations this node is merging right now.
     pub(crate) merging: FxHashSet<CallId>,
     /// Calls that this process has taken over and still has.
-    pub(crate) retaken: TakenOverCalls,
+    pub(crate) taken_over_calls: TakenOverCalls,
     /// Replicas of other nodes' rows.
-    pub(crate) kept: ReplicaIndex,
+    pub(crate) replicas: ReplicaIndex,
     /// The node and cluster that own the outbox.
-    pub(crate) homes: OutboxOwnership,
+    pub(crate) ownership: OutboxOwnership,
     /// The progress of recovering the CDRs that this node wrote before it restarted.
-    pub(crate) past: RecoveryProgress,
+    pub(crate) recovery: RecoveryProgress,
     /// Which finished rows are posted to the ledger.
-    pub(crate) booked: PostedRows,
+    pub(crate) posted_rows: PostedRows,
     /// Whether this node was permanently removed from the cluster. The node that holds its replica then exports the
     /// replicated CDR rows.
     pub(crate) is_disowned: bool,
@@ -118,7 +118,7 @@ pub(crate) struct OutboxState {
     /// The teardowns that earlier processes have left.
     left_teardowns: Vec<Vec<u8>>,
     writer: WriterState,
-    written: Arc<WriteSignals>,
+    write_signals: Arc<WriteSignals>,
 }
 
 /// An index of the provisional CDR rows of active calls. It has one entry per call and per transfer, so its size is
@@ -148,7 +148,7 @@ struct OpenRow {
 
 impl OpenRowIndex {
     /// Returns the row's index entry, allocating one if needed.
-    fn place(&mut self, name: OpenRowId) -> &mut OpenRow {
+    fn entry_for_row(&mut self, name: OpenRowId) -> &mut OpenRow {
         let last = &mut self.last;
         self.rows.entry(name).or_insert_with(|| {
             *last += 1;
@@ -159,147 +159,148 @@ impl OpenRowIndex {
 
 impl Outbox {
     pub(crate) fn open(options: Options) -> Result<Self, Error> {
-        std::fs::create_dir_all(options.data_dir.join("cdr")).map_err(failed)?;
+        std::fs::create_dir_all(options.data_dir.join("cdr")).map_err(storage_error)?;
         let folder = options.data_dir.join("outbox");
         let disk = match &options.memory {
             Some(memory) => SegmentDir::Memory(memory.clone()),
-            None => SegmentDir::open(folder.join("log")).map_err(failed)?,
+            None => SegmentDir::open(folder.join("log")).map_err(storage_error)?,
         };
-        let refuses = Arc::new(AtomicBool::new(false));
-        let log = Log::open(&disk, Arc::clone(&refuses))?;
-        let state = OutboxState::new(log, ReplicationBacklog::new(options.alone), WriterState::new(&disk));
-        let written = Arc::clone(&state.written);
+        let is_failing = Arc::new(AtomicBool::new(false));
+        let log = Log::open(&disk, Arc::clone(&is_failing))?;
+        let state = OutboxState::new(log, ReplicationBacklog::new(options.is_standalone), WriterState::new(&disk));
+        let write_signals = Arc::clone(&state.write_signals);
         let state = Arc::new(Mutex::new(state));
         let outbox = Self {
-            written,
-            writer: SegmentWriter::start(Arc::clone(&state), &disk).map_err(failed)?,
+            write_signals,
+            writer: SegmentWriter::start_thread(Arc::clone(&state), &disk).map_err(storage_error)?,
             state,
             options,
             disk,
-            forcing: Mutex::default(),
-            files: Mutex::default(),
+            sync_lock: Mutex::default(),
+            export_progress: Mutex::default(),
             new_files: tokio::sync::broadcast::Sender::new(64),
             has_room: AtomicBool::new(true),
-            refuses,
+            is_failing,
             is_stalled: AtomicBool::new(false),
             is_cut_off: AtomicBool::new(false),
             opened: supervise::now(),
-            beaten: AtomicU64::new(0),
+            last_heartbeat_s: AtomicU64::new(0),
         };
-        outbox.begin_first()?;
-        if outbox.disk.blocks() {
-            migration::take_over(&outbox, &folder)?;
+        outbox.begin_first_segment()?;
+        if outbox.disk.may_block() {
+            migration::migrate_legacy_outbox(&outbox, &folder)?;
         }
-        outbox.state().read_table()?;
+        outbox.lock_state().read_table()?;
         outbox.find_teardowns();
-        outbox.resume_files()?;
+        outbox.resume_after_last_file()?;
         Ok(outbox)
     }
 
     /// Locks the state. Every call needs it, so never hold it during disk I/O. Never lock twice in one statement.
-    pub(crate) fn state(&self) -> MutexGuard<'_, OutboxState> {
+    pub(crate) fn lock_state(&self) -> MutexGuard<'_, OutboxState> {
         self.state.lock()
     }
 
-    pub(crate) const fn disk(&self) -> &SegmentDir {
+    pub(crate) const fn segment_directory(&self) -> &SegmentDir {
         &self.disk
     }
 
     /// The time since this process opened the outbox.
-    pub(crate) fn age(&self) -> Duration {
+    pub(crate) fn time_since_opening(&self) -> Duration {
         supervise::now().mono.since(self.opened.mono)
     }
 
     /// The wall time at startup plus the monotonic time since, which is unaffected by changes to the system clock. The
     /// duration of a call that was interrupted by a crash is computed from two such values.
-    pub(crate) fn steady(&self) -> Wall {
-        Wall(self.opened.wall.0 + u64::try_from(self.age().as_millis()).unwrap_or(0))
+    pub(crate) fn steady_wall_time(&self) -> Wall {
+        Wall(self.opened.wall.0 + u64::try_from(self.time_since_opening().as_millis()).unwrap_or(0))
     }
 
     /// Whether the final CDRs of all established calls and of a new call can be stored.
-    pub(crate) fn stores(&self) -> bool {
+    pub(crate) fn can_store_new_call(&self) -> bool {
         self.has_room.load(Ordering::Relaxed)
-            && !self.refuses.load(Ordering::Acquire)
+            && !self.is_failing.load(Ordering::Acquire)
             && !self.is_stalled.load(Ordering::Relaxed)
     }
 
     /// The directory of the CSV files.
-    pub(crate) fn folder(&self) -> PathBuf {
+    pub(crate) fn csv_directory(&self) -> PathBuf {
         self.options.data_dir.join("cdr")
     }
 
     /// The number that the next finished row will have.
-    pub(crate) fn next_row(&self) -> u64 {
-        self.state().log.next_row()
+    pub(crate) fn next_row_number(&self) -> u64 {
+        self.lock_state().log.next_row_number()
     }
 
     /// The number of finished and deferred rows not yet exported.
-    pub(crate) fn pending(&self) -> u64 {
-        let state = self.state();
-        state.log.pending() + state.deferred.len() as u64
+    pub(crate) fn unexported_row_count(&self) -> u64 {
+        let state = self.lock_state();
+        state.log.unexported_row_count() + state.deferred.len() as u64
     }
 
-    pub(crate) fn put_open(&self, row: &CdrRow) -> Result<(), Error> {
-        self.put_open_with(KeyValueBatch::default(), row)
+    pub(crate) fn put_open_row(&self, row: &CdrRow) -> Result<(), Error> {
+        self.put_open_row_with(KeyValueBatch::default(), row)
     }
 
-    fn put_open_with(&self, mut batch: KeyValueBatch, row: &CdrRow) -> Result<(), Error> {
-        let now = self.steady();
+    fn put_open_row_with(&self, mut batch: KeyValueBatch, row: &CdrRow) -> Result<(), Error> {
+        let now = self.steady_wall_time();
         // The wall clock almost always agrees.
         let bytes = match now.0.abs_diff(row.ended.0) {
-            0..MAX_WALL_CLOCK_DRIFT_MS => written(row)?,
-            _ if row.answered.is_none() => written(row)?,
-            _ => written(&CdrRow { ended: now, ..row.clone() })?,
+            0..MAX_WALL_CLOCK_DRIFT_MS => encode_own_row(row)?,
+            _ if row.answered.is_none() => encode_own_row(row)?,
+            _ => encode_own_row(&CdrRow { ended: now, ..row.clone() })?,
         };
-        let mut state = self.state();
-        let place = state.open.place(name_of(row));
-        (place.attempt, place.is_answered) = (row.attempt, row.answered.is_some());
+        let mut state = self.lock_state();
+        let place = state.open.entry_for_row(name_of(row));
+        place.attempt = row.attempt;
+        place.is_answered = row.answered.is_some();
         let key = open_key(place.number);
         batch.put(key, bytes);
-        state.note_if_taken(&mut batch, row);
-        state.write(batch)
+        state.note_if_taken_over(&mut batch, row);
+        state.write_batch(batch)
     }
 
     /// Stores a call's end time in its provisional CDR row without finalising the row, because another node may have
     /// taken over the call. Whichever node finalises the row uses this end time.
-    pub(crate) fn put_ended(&self, row: &CdrRow) -> Result<(), Error> {
-        let mut state = self.state();
+    pub(crate) fn put_ended_row(&self, row: &CdrRow) -> Result<(), Error> {
+        let mut state = self.lock_state();
         let Some(open) = state.open.rows.get(&name_of(row)).copied() else { return Ok(()) };
         let mut batch = KeyValueBatch::default();
-        batch.put(open_key(open.number), written(row)?);
-        state.write(batch)
+        batch.put(open_key(open.number), encode_own_row(row)?);
+        state.write_batch(batch)
     }
 
-    /// Stores a finished row provisionally, because another node may write the same row; see [`crate::Handle::hold`].
+    /// Stores a finished row provisionally, because another node may write the same row; see [`crate::Handle::hold_row`].
     pub(crate) fn put_held(&self, row: &CdrRow) -> Result<(), Error> {
-        self.state().hold(row)
+        self.lock_state().hold_row(row)
     }
 
-    /// Stores a call's final row without finalising it yet; see [`crate::Handle::defer`].
-    pub(crate) fn defer(&self, mut row: Box<CdrRow>) -> Result<(), Error> {
-        let mut state = self.state();
+    /// Stores a call's final row without finalising it yet; see [`crate::Handle::defer_final_row`].
+    pub(crate) fn defer_final_row(&self, mut row: Box<CdrRow>) -> Result<(), Error> {
+        let mut state = self.lock_state();
         row.extension.is_ended_under_lease = row.answered.is_some() && row.ended_by == EndedBy::Switch;
-        let held = state.hold(&row);
+        let held = state.hold_row(&row);
         state.deferred.insert(row.call, row);
         held
     }
 
-    /// Closes a call's deferred final row; see [`crate::Handle::finalise`].
-    pub(crate) fn finalise(&self, call: CallId) -> Result<(), Error> {
-        let mut state = self.state();
+    /// Closes a call's deferred final row; see [`crate::Handle::finalise_deferred_row`].
+    pub(crate) fn finalise_deferred_row(&self, call: CallId) -> Result<(), Error> {
+        let mut state = self.lock_state();
         let Some(row) = state.deferred.remove(&call) else { return Ok(()) };
         // The log has the row as an open one, which the next process would close in the same way.
-        state.without_waking_writer(|state| state.close(&row))
+        state.without_waking_writer(|state| state.close_row(&row))
     }
 
-    pub(crate) fn put_closed(&self, row: &CdrRow) -> Result<(), Error> {
-        self.state().close(row)
+    pub(crate) fn put_closed_row(&self, row: &CdrRow) -> Result<(), Error> {
+        self.lock_state().close_row(row)
     }
 }
 
 impl Drop for Outbox {
     fn drop(&mut self) {
-        self.writer.stop();
+        self.writer.stop_thread();
     }
 }
 
@@ -311,7 +312,7 @@ impl OpenRowIndex {
         if row.is_final || row.answered.is_some() {
             return None;
         }
-        let place = self.place((row.call, FINAL_ROW_SENTINEL));
+        let place = self.entry_for_row((row.call, FINAL_ROW_SENTINEL));
         if place.is_answered {
             return None;
         }
@@ -333,81 +334,83 @@ impl OpenRowIndex {
 }
 
 impl OutboxState {
-    fn new(log: Log, lag: ReplicationBacklog, writer: WriterState) -> Self {
+    fn new(log: Log, backlog: ReplicationBacklog, writer: WriterState) -> Self {
         Self {
             log,
-            lag,
+            backlog,
             open: OpenRowIndex::default(),
             deferred: FxHashMap::default(),
             orphans: OrphanedRowsByCall::default(),
             merging: FxHashSet::default(),
-            retaken: TakenOverCalls::default(),
-            kept: ReplicaIndex::default(),
-            homes: OutboxOwnership::default(),
-            past: RecoveryProgress::default(),
-            booked: PostedRows::default(),
+            taken_over_calls: TakenOverCalls::default(),
+            replicas: ReplicaIndex::default(),
+            ownership: OutboxOwnership::default(),
+            recovery: RecoveryProgress::default(),
+            posted_rows: PostedRows::default(),
             is_disowned: false,
             sink_backlog_limit: 0,
             mirrored: None,
             left_teardowns: Vec::new(),
             writer,
-            written: Arc::default(),
+            write_signals: Arc::default(),
         }
     }
 
     /// Loads the state, other than open rows, left by earlier processes.
     fn read_table(&mut self) -> Result<(), Error> {
-        self.kept = ReplicaIndex::read(&self.log)?;
-        self.homes = OutboxOwnership::read(&self.log)?;
-        self.past = RecoveryProgress::new(self.known_until()?);
-        self.booked = PostedRows::new(self.log.next_row());
+        self.replicas = ReplicaIndex::load_from_log(&self.log)?;
+        self.ownership = OutboxOwnership::load_from_log(&self.log)?;
+        self.recovery = RecoveryProgress::new(self.cdrs_complete_until()?);
+        self.posted_rows = PostedRows::new(self.log.next_row_number());
         // Continue numbering after the open rows of earlier processes.
         self.open.last = self.log.last_before(b"p").and_then(open_number).unwrap_or(0);
         Ok(())
     }
 
     /// Applies changes atomically.
-    pub(crate) fn write(&mut self, batch: KeyValueBatch) -> Result<(), Error> {
+    pub(crate) fn write_batch(&mut self, batch: KeyValueBatch) -> Result<(), Error> {
         if batch.0.is_empty() {
             return Ok(());
         }
-        self.written.sync.notify_one();
-        self.written.replication.notify_one();
+        self.write_signals.sync.notify_one();
+        self.write_signals.replication.notify_one();
         self.write_before_sync(batch)?;
         self.start_writing();
         Ok(())
     }
 
-    /// As [`Self::write`], for a caller that [syncs](Outbox::force) next, and so needs to wake no other task or thread.
+    /// As [`Self::write_batch`], for a caller that [syncs](Outbox::sync_written_entries) next, and so needs to wake no other task or thread.
     fn write_before_sync(&mut self, batch: KeyValueBatch) -> Result<(), Error> {
-        self.log.append(batch, |entry, changes| self.lag.note(entry, changes))
+        self.log.append_batch(batch, |entry, changes| self.backlog.add_entry(entry, changes))
     }
 
     /// Starts rebuilding the replica from the current rows and all later changes.
-    pub(crate) fn begin_copy(&mut self) {
-        self.lag.begin();
+    pub(crate) fn begin_replica(&mut self) {
+        self.backlog.begin_rebuild();
         // Rows that are not written yet cannot be read from the segments.
-        for entry in self.log.unwritten() {
-            self.lag.note(entry, &changes(entry));
+        for entry in self.log.unwritten_entries() {
+            self.backlog.add_entry(entry, &changes_of_entry(entry));
         }
     }
 
     /// Stores a finished CDR row as an open one, so that it is not exported yet.
-    fn hold(&mut self, row: &CdrRow) -> Result<(), Error> {
+    fn hold_row(&mut self, row: &CdrRow) -> Result<(), Error> {
         let mut batch = KeyValueBatch::default();
-        let place = self.open.place(name_of(row));
-        (place.attempt, place.is_answered) = (row.attempt, row.answered.is_some());
-        batch.put(open_key(place.number), written(row)?);
+        let place = self.open.entry_for_row(name_of(row));
+        place.attempt = row.attempt;
+        place.is_answered = row.answered.is_some();
+        batch.put(open_key(place.number), encode_own_row(row)?);
         if let Some((number, open)) = self.open.after_attempt(row) {
-            batch.put(open_key(number), written(&open)?);
+            batch.put(open_key(number), encode_own_row(&open)?);
         }
-        self.note_if_taken(&mut batch, row);
-        self.write(batch)
+        self.note_if_taken_over(&mut batch, row);
+        self.write_batch(batch)
     }
 
     /// Writes a finished CDR row, and deletes the provisional row that it replaces.
-    fn close(&mut self, row: &CdrRow) -> Result<(), Error> {
-        let (mut batch, name) = (KeyValueBatch::default(), name_of(row));
+    fn close_row(&mut self, row: &CdrRow) -> Result<(), Error> {
+        let mut batch = KeyValueBatch::default();
+        let name = name_of(row);
         // A failed attempt has an open row only if it was held.
         let is_its = |open: &OpenRow| row.is_final || row.answered.is_some() || !open.is_answered;
         let open = self.open.rows.get(&name).copied().filter(is_its);
@@ -415,7 +418,7 @@ impl OutboxState {
             batch.delete(open_key(open.number));
         }
         if let Some((number, open)) = self.open.after_attempt(row) {
-            batch.put(open_key(number), written(&open)?);
+            batch.put(open_key(number), encode_own_row(&open)?);
         }
         if row.is_final {
             self.delete_teardown(&mut batch, row.call);
@@ -423,7 +426,7 @@ impl OutboxState {
                 orphans::note_published(&mut batch, row.call);
             }
         }
-        self.append_own(batch, row)?;
+        self.append_own_rows(batch, row)?;
         // Only after the write succeeds; on failure, the open row remains for the next process.
         if open.is_some() {
             self.open.rows.remove(&name);
@@ -432,11 +435,11 @@ impl OutboxState {
     }
 
     /// If this process has taken over the call of `row`, adds a record of that to `batch`, which writes the row.
-    fn note_if_taken(&mut self, batch: &mut KeyValueBatch, row: &CdrRow) {
+    fn note_if_taken_over(&mut self, batch: &mut KeyValueBatch, row: &CdrRow) {
         if row.takeovers > 0 {
             let now = supervise::now().wall;
             note_taken(batch, row, now);
-            self.retaken.note(row.call, now);
+            self.taken_over_calls.add_call(row.call, now);
         }
     }
 
@@ -446,50 +449,54 @@ impl OutboxState {
     }
 
     /// Writes a finished row of this process's own call, together with `batch`.
-    fn append_own(&mut self, mut batch: KeyValueBatch, row: &CdrRow) -> Result<(), Error> {
-        let number = self.log.next_row();
-        batch.put(row_key(number), written(row)?);
+    fn append_own_rows(&mut self, mut batch: KeyValueBatch, row: &CdrRow) -> Result<(), Error> {
+        let number = self.log.next_row_number();
+        batch.put(row_key(number), encode_own_row(row)?);
         // A call not answered on this node had no open row.
-        self.note_if_taken(&mut batch, row);
-        self.write(batch)?;
-        self.booked.note(number, 1, row.deal.is_some());
+        self.note_if_taken_over(&mut batch, row);
+        self.write_batch(batch)?;
+        self.posted_rows.note_written_rows(number, 1, row.deal.is_some());
         Ok(())
     }
 
     /// Writes finished rows of calls from other processes, together with `batch`.
-    pub(crate) fn append(&mut self, mut batch: KeyValueBatch, rows: &[FinishedRow]) -> Result<(), Error> {
-        let first = self.log.next_row();
+    pub(crate) fn append_foreign_rows(&mut self, mut batch: KeyValueBatch, rows: &[FinishedRow]) -> Result<(), Error> {
+        let first = self.log.next_row_number();
         for (number, found) in (first..).zip(rows) {
-            batch.put(row_key(number), found.written()?);
+            batch.put(row_key(number), found.encode()?);
             if found.row.takeovers > 0 {
                 note_taken(&mut batch, &found.row, supervise::now().wall);
             }
         }
-        self.write(batch)?;
-        self.booked.note_others(first, rows.len() as u64);
+        self.write_batch(batch)?;
+        self.posted_rows.note_foreign_rows(first, rows.len() as u64);
         Ok(())
     }
 
     /// The bytes of disk space that must stay reserved for the CDRs of established calls, even if the disk fills up.
-    pub(crate) fn wanted_room(&self) -> u64 {
-        BASE_DISK_RESERVE_BYTES + self.open.rows.len() as u64 * DISK_RESERVE_PER_CALL_BYTES + self.log.to_carry()
+    pub(crate) fn needed_free_bytes(&self) -> u64 {
+        BASE_DISK_RESERVE_BYTES
+            + self.open.rows.len() as u64 * DISK_RESERVE_PER_CALL_BYTES
+            + self.log.table_bytes_to_copy()
     }
 
     /// The number of open and finished rows that belong in the replica.
-    pub(crate) fn size(&self) -> u64 {
-        let exported = self.passed_by_files();
-        (exported - self.first_replicated(exported)) + self.log.pending() + self.open.rows.len() as u64
+    pub(crate) fn replicated_row_count(&self) -> u64 {
+        let exported = self.first_unexported_file_row();
+        (exported - self.first_row_needed_in_replica(exported))
+            + self.log.unexported_row_count()
+            + self.open.rows.len() as u64
     }
 
     /// Allocates keys for `count` open rows of calls that this process does not carry.
-    pub(crate) fn open_keys(&mut self, count: usize) -> Vec<[u8; 9]> {
+    pub(crate) fn allocate_open_row_keys(&mut self, count: usize) -> Vec<[u8; 9]> {
         let first = self.open.last + 1;
         self.open.last += count as u64;
         (first..=self.open.last).map(open_key).collect()
     }
 
     /// Removes a call's open rows from the index, so this process does not close them. Returns their keys.
-    pub(crate) fn forget_open(&mut self, call: CallId) -> Vec<[u8; 9]> {
+    pub(crate) fn forget_open_rows(&mut self, call: CallId) -> Vec<[u8; 9]> {
         self.deferred.remove(&call);
         let rows =
             (FINAL_ROW_SENTINEL..=MAX_OPEN_LEGS_PER_CALL).filter_map(|attempt| self.open.rows.remove(&(call, attempt)));
@@ -497,42 +504,49 @@ impl OutboxState {
     }
 
     /// Quarantines an unreadable value and logs the error.
-    pub(crate) fn set_aside(&mut self, key: &[u8], value: &[u8], why: &dyn std::fmt::Display) -> Result<(), Error> {
+    pub(crate) fn set_aside_unreadable_value(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        why: &dyn std::fmt::Display,
+    ) -> Result<(), Error> {
         tracing::error!(error = %why, "cdr: a stored CDR is unreadable; it is not exported, but stays in the CDR log for manual recovery");
         metrics::counter!("tandem_cdr_failed_total").increment(1);
         let mut batch = KeyValueBatch::default();
         batch.delete(key);
         batch.put([b"x", key].concat(), value);
-        self.write(batch)
+        self.write_batch(batch)
     }
 
     /// Writes two times to the log: `wall` as a heartbeat that shows this process was alive, and the time up to which
     /// this disk has all of the node's CDRs. The second time can be later if the clock was set back since the previous
     /// process, because other nodes still hold that process's timestamps.
-    pub(crate) fn beat(&mut self, wall: Wall) -> Result<(), Error> {
-        let known = if self.homes.is_settled() { wall } else { wall.max(self.past.until) };
+    pub(crate) fn write_heartbeat(&mut self, wall: Wall) -> Result<(), Error> {
+        let known = if self.ownership.is_owner_known() { wall } else { wall.max(self.recovery.until) };
         let mut batch = KeyValueBatch::default();
-        batch.put(HEARTBEAT_KEY, postcard::to_allocvec(&(wall.0, known.0)).map_err(failed)?);
-        self.write(batch)
+        batch.put(HEARTBEAT_KEY, postcard::to_allocvec(&(wall.0, known.0)).map_err(storage_error)?);
+        self.write_batch(batch)
     }
 
-    /// The time up to which this disk has all CDRs, as written by [`Self::beat`]. Earlier releases stored only the
+    /// The time up to which this disk has all CDRs, as written by [`Self::write_heartbeat`]. Earlier releases stored only the
     /// heartbeat, which is then used instead.
-    fn known_until(&self) -> Result<Wall, Error> {
+    fn cdrs_complete_until(&self) -> Result<Wall, Error> {
         let both = self.log.get(HEARTBEAT_KEY).and_then(|beat| postcard::from_bytes::<(u64, u64)>(beat).ok());
-        both.map_or_else(|| self.last_beat(), |(_, known)| Ok(Wall(known)))
+        both.map_or_else(|| self.last_heartbeat(), |(_, known)| Ok(Wall(known)))
     }
 
     /// The last time at which the previous process recorded that it was alive. It is used as the end time of the calls
     /// that its crash interrupted. If there is no such record, no further time is charged to those calls, because
     /// downtime must not be billed.
-    pub(crate) fn last_beat(&self) -> Result<Wall, Error> {
-        self.log.get(HEARTBEAT_KEY).map_or(Ok(Wall(0)), |beat| postcard::from_bytes(beat).map(Wall).map_err(failed))
+    pub(crate) fn last_heartbeat(&self) -> Result<Wall, Error> {
+        self.log
+            .get(HEARTBEAT_KEY)
+            .map_or(Ok(Wall(0)), |beat| postcard::from_bytes(beat).map(Wall).map_err(storage_error))
     }
 
     /// The first finished row not yet exported.
-    pub(crate) fn passed_by_files(&self) -> u64 {
-        self.log.cursor(CSV_READER_NAME)
+    pub(crate) fn first_unexported_file_row(&self) -> u64 {
+        self.log.reader_cursor(CSV_READER_NAME)
     }
 }
 
@@ -556,7 +570,9 @@ pub(crate) fn close_orphan(row: &mut CdrRow, last_alive: Wall) -> bool {
         None => {
             row.ended = last_alive.max(row.started);
             // Q.850 cause 41, temporary failure: the caller got no final response from us.
-            (row.duration_ms, row.sip_code, row.q850) = (0, 500, 41);
+            row.duration_ms = 0;
+            row.sip_code = 500;
+            row.q850 = 41;
         }
     }
     row.ended_by = EndedBy::Switch;

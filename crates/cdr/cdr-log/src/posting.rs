@@ -3,11 +3,11 @@
 
 use super::outbox::Outbox;
 use super::outbox::ledger_reader::ChargeFn;
-use super::outbox::owner::{is_former, number_of, number_there};
+use super::outbox::owner::{id_in_former_cluster, is_former, number_of};
 use super::outbox::reader::ReaderCursor;
-use super::{Handle, apart};
+use super::{Handle, run_blocking};
 use crate::cluster::ClusterAccess;
-use crate::error::{Error, failed};
+use crate::error::{Error, storage_error};
 use crate::finished_row::FinishedRow;
 use ledger::credit::NodeRun;
 use ledger::{ALL_RUNS, CdrPosting, ChangeOutcome};
@@ -42,23 +42,23 @@ pub type RestoreChargedUntilByNode = BTreeMap<Name, Wall>;
 /// The ledger interface that this crate needs.
 pub trait Ledger: ClusterAccess {
     /// The identity of this process, to which the ledger allocates credit; `None` until known.
-    fn run(&self) -> Option<NodeRun>;
+    fn node_run(&self) -> Option<NodeRun>;
 
     /// Whether the ledger currently accepts postings.
     fn is_open(&self) -> bool;
 
     /// The number of the first CDR row in a node's outbox whose charge is not yet posted; `None` if nothing was ever
     /// posted.
-    fn place(&self, outbox: u64) -> Option<u64>;
+    fn posting_cursor(&self, outbox: u64) -> Option<u64>;
 
-    /// The outboxes that have a [`Self::place`].
-    fn logs(&self) -> Vec<u64>;
+    /// The outboxes that have a [`Self::posting_cursor`].
+    fn outboxes_with_cursor(&self) -> Vec<u64>;
 
     /// How far a restore has charged the calls of a lost cluster.
     fn restored_until(&self) -> RestoreChargedUntilByNode;
 
     /// Returns the calculator of row charges for the current tables.
-    fn scale(&self) -> ChargeFn;
+    fn charge_calculator(&self) -> ChargeFn;
 
     /// Whether the ledger has been informed of the credit used by all calls that other nodes have taken over. Until
     /// then, the credit allocated to the failed processes must not be released. `due` identifies those processes: for
@@ -66,29 +66,29 @@ pub trait Ledger: ClusterAccess {
     fn successors_have_reported<'a>(&'a self, due: &'a [(NodeId, u64)]) -> CreditReportFuture<'a>;
 
     /// Posts a batch of CDR charges. After an error, the ledger's cursor for the outbox shows whether it took effect.
-    fn book(&self, booking: CdrPosting) -> PostingFuture<'_>;
+    fn post_charges(&self, booking: CdrPosting) -> PostingFuture<'_>;
     /// Moves [`Self::restored_until`] of a lost cluster's node to the present, because its replica has been taken over.
     fn note_inherited(&self, node: Name) -> PostingFuture<'_>;
 }
 
 /// The number of a node's first CDR row whose charge is not yet posted to the ledger. It never changes once the node is
 /// removed.
-pub(crate) fn booked_of(ledger: &dyn Ledger, node: NodeId) -> u64 {
+pub(crate) fn posted_rows_of(ledger: &dyn Ledger, node: NodeId) -> u64 {
     if is_former(node) {
-        return ledger.place(node).unwrap_or(0);
+        return ledger.posting_cursor(node).unwrap_or(0);
     }
     // A rescue renames the cluster, and keeps its ledger and node IDs.
     let before_rescue = || {
-        let outboxes = ledger.logs().into_iter().filter(|outbox| number_there(*outbox) == node);
-        outboxes.filter_map(|outbox| ledger.place(outbox)).max()
+        let outboxes = ledger.outboxes_with_cursor().into_iter().filter(|outbox| id_in_former_cluster(*outbox) == node);
+        outboxes.filter_map(|outbox| ledger.posting_cursor(outbox)).max()
     };
-    ledger.place(number_of(&ledger.replicated().id, node)).or_else(before_rescue).unwrap_or(0)
+    ledger.posting_cursor(number_of(&ledger.replicated_state().id, node)).or_else(before_rescue).unwrap_or(0)
 }
 
 /// Whether this node's copy of the ledger has every posting of its earlier processes, which precede its own start in
 /// the Raft log. On a disk from an older image, the cursor is too low until then.
 pub(crate) fn has_caught_up(ledger: &dyn Ledger) -> bool {
-    let started = ledger.replicated().member(ledger.me()).map_or(0, |me| me.incarnation);
+    let started = ledger.replicated_state().member(ledger.own_node_id()).map_or(0, |me| me.incarnation);
     (1..=started).contains(&ledger.incarnation())
 }
 
@@ -107,15 +107,15 @@ pub(crate) enum ChargedReplicaRows {
 }
 
 impl ChargedReplicaRows {
-    pub(crate) fn of(ledger: &dyn Ledger, node: NodeId) -> Self {
-        match is_former(node) && ledger.place(node).is_none() {
+    pub(crate) fn of_node(ledger: &dyn Ledger, node: NodeId) -> Self {
+        match is_former(node) && ledger.posting_cursor(node).is_none() {
             true => Self::ByRestore(ledger.restored_until()),
-            false => Self::Below(booked_of(ledger, node)),
+            false => Self::Below(posted_rows_of(ledger, node)),
         }
     }
 
     /// `writer` is the node's name.
-    pub(crate) fn has(&self, writer: &str, number: u64, found: &FinishedRow) -> bool {
+    pub(crate) fn is_charged(&self, writer: &str, number: u64, found: &FinishedRow) -> bool {
         match self {
             Self::Below(place) => number < *place,
             // An exported row may be in the backup's balances. If not, the restore finds it in the history.
@@ -141,25 +141,31 @@ pub(crate) struct PostingProgress {
 
 impl Default for PostingProgress {
     fn default() -> Self {
-        Self { reader: ReaderCursor::at(0), reported: (0, None), was_closed: false, settled: BTreeSet::new(), sums: 0 }
+        Self {
+            reader: ReaderCursor::starting_at(0),
+            reported: (0, None),
+            was_closed: false,
+            settled: BTreeSet::new(),
+            sums: 0,
+        }
     }
 }
 
 impl Handle {
-    /// The charges of the rows below this number are in the ledger. Compare it with [`Handle::next_row`].
+    /// The charges of the rows below this number are in the ledger. Compare it with [`Handle::next_row_number`].
     #[must_use]
-    pub fn posted(&self) -> u64 {
-        self.outbox.state().posted()
+    pub fn first_unposted_row(&self) -> u64 {
+        self.outbox.lock_state().first_unposted_row()
     }
 
     /// Posts all pending charges; if the ledger is unreachable, they are retried later. Returns the delay until the
     /// next round.
-    pub(crate) async fn book(&self, ledger: Option<&dyn Ledger>) -> Duration {
+    pub(crate) async fn post_pending_charges(&self, ledger: Option<&dyn Ledger>) -> Duration {
         let Some(ledger) = ledger else { return MAX_LEDGER_POSTING_INTERVAL };
-        let mut progress = self.booking.lock().await;
+        let mut progress = self.posting.lock().await;
         progress.sums = 0;
-        match progress.book(&self.outbox, ledger).await {
-            Ok(true) => self.outbox.state().note_heard(supervise::now().mono),
+        match progress.post_pending_charges(&self.outbox, ledger).await {
+            Ok(true) => self.outbox.lock_state().note_ledger_up_to_date(supervise::now().mono),
             Ok(false) => {}
             Err(error) => tracing::debug!(%error, "ledger: failed to post call charges; retrying"),
         }
@@ -167,25 +173,32 @@ impl Handle {
     }
 
     /// Like `book`, with a timeout so that writing CSV files is not held up.
-    pub(crate) async fn book_in_time(&self, ledger: Option<&dyn Ledger>) {
+    pub(crate) async fn post_charges_in_time(&self, ledger: Option<&dyn Ledger>) {
         // An interrupted posting is completed by the next round, which resumes from the ledger's cursor.
-        let _ = tokio::time::timeout(LEDGER_TIMEOUT, self.book(ledger)).await;
+        let _ = tokio::time::timeout(LEDGER_TIMEOUT, self.post_pending_charges(ledger)).await;
     }
 }
 
 impl PostingProgress {
     /// Posts the outbox's pending CDR charges to the ledger, and returns whether all have been posted.
-    pub(crate) async fn book(&mut self, outbox: &Arc<Outbox>, ledger: &dyn Ledger) -> Result<bool, Error> {
+    pub(crate) async fn post_pending_charges(
+        &mut self,
+        outbox: &Arc<Outbox>,
+        ledger: &dyn Ledger,
+    ) -> Result<bool, Error> {
         if !ledger.is_open() {
             self.was_closed = true;
             return Ok(false);
         }
-        let Some(run) = ledger.run().filter(|_| ledger.is_settled() && has_caught_up(ledger)) else { return Ok(false) };
-        let cluster = ledger.replicated();
+        let Some(run) = ledger.node_run() else { return Ok(false) };
+        if !ledger.has_finished_starting() || !has_caught_up(ledger) {
+            return Ok(false);
+        }
+        let cluster = ledger.replicated_state();
         let number = number_of(&cluster.id, run.node);
         loop {
             let reported = Some(self.reported).filter(|(outbox, _)| *outbox == number).and_then(|(_, place)| place);
-            let place = ledger.place(number).max(reported);
+            let place = ledger.posting_cursor(number).max(reported);
             let booking = |until| CdrPosting {
                 node: run.node,
                 outbox: number,
@@ -196,32 +209,36 @@ impl PostingProgress {
                 settled: Vec::new(),
             };
             let Some(place) = place else {
-                let until = self.begin(outbox, ledger).await?;
-                self.enter(outbox, ledger, booking(until)).await?;
+                let until = self.first_row_to_post(outbox, ledger).await?;
+                self.post_batch(outbox, ledger, booking(until)).await?;
                 continue;
             };
-            let (mut reader, mut scale, outbox_there) = (self.reader.clone(), ledger.scale(), Arc::clone(outbox));
+            let mut reader = self.reader.clone();
+            let mut scale = ledger.charge_calculator();
+            let outbox_there = Arc::clone(outbox);
             let others = cluster.members().values().filter(|member| member.id != run.node && !member.witness);
             let others: Vec<NodeId> = others.map(|member| member.id).collect();
-            let read = apart(outbox_there, move |outbox| {
-                let sums = outbox.charges(&mut reader, (place, run), &others, &mut scale)?;
+            let read = run_blocking(outbox_there, move |outbox| {
+                let sums = outbox.sum_unposted_charges(&mut reader, (place, run), &others, &mut scale)?;
                 Ok::<_, Error>((reader, sums))
             });
-            let (reader, sums) = read.await.map_err(failed)??;
-            let mut settled = if sums.settles { self.to_settle(outbox, ledger, run) } else { Vec::new() };
+            let (reader, sums) = read.await.map_err(storage_error)??;
+            let mut settled =
+                if sums.completes_earlier_charges { self.list_runs_to_settle(outbox, ledger, run) } else { Vec::new() };
             if !settled.is_empty() && !ledger.successors_have_reported(&settled).await {
                 settled.clear();
             }
             if sums.charges.is_empty() && settled.is_empty() {
-                outbox.state().note_booked(sums.until)?;
+                outbox.lock_state().note_posted(sums.until)?;
                 self.reader = reader;
             } else {
                 self.sums = self.sums.saturating_add(u32::try_from(sums.charges.len()).unwrap_or(u32::MAX));
-                let (charges, usage) = (sums.charges, sums.usage);
+                let charges = sums.charges;
+                let usage = sums.usage;
                 let booking = CdrPosting { charges, usage, settled: settled.clone(), ..booking(sums.until) };
-                if !self.enter(outbox, ledger, booking).await? {
+                if !self.post_batch(outbox, ledger, booking).await? {
                     // Resume from the ledger's cursor.
-                    self.reader = ReaderCursor::at(0);
+                    self.reader = ReaderCursor::starting_at(0);
                     continue;
                 }
                 self.reader = reader;
@@ -234,63 +251,68 @@ impl PostingProgress {
     }
 
     /// The first CDR row of this outbox whose charge is to be posted to the ledger.
-    async fn begin(&self, outbox: &Arc<Outbox>, ledger: &dyn Ledger) -> Result<u64, Error> {
-        let formers: Vec<u64> = outbox.state().homes.formers().collect();
-        let former = formers.into_iter().filter_map(|former| ledger.place(former)).max().unwrap_or(0);
-        let first = outbox.state().begin_booking(former, self.was_closed)?;
-        let (until, end) = (ledger.restored_until(), outbox.state().booked.first);
+    async fn first_row_to_post(&self, outbox: &Arc<Outbox>, ledger: &dyn Ledger) -> Result<u64, Error> {
+        let formers: Vec<u64> = outbox.lock_state().ownership.former_ids().collect();
+        let former = formers.into_iter().filter_map(|former| ledger.posting_cursor(former)).max().unwrap_or(0);
+        let first = outbox.lock_state().begin_posting(former, self.was_closed)?;
+        let until = ledger.restored_until();
+        let end = outbox.lock_state().posted_rows.first;
         if until.is_empty() {
             return Ok(first);
         }
         // The history gets a log's rows in order, so a restore has charged the first ones.
-        let skipped = apart(Arc::clone(outbox), move |outbox| {
-            let mut reader = ReaderCursor::at(first);
-            outbox.read(&mut reader, end, |row| {
+        let skipped = run_blocking(Arc::clone(outbox), move |outbox| {
+            let mut reader = ReaderCursor::starting_at(first);
+            outbox.read_finished_rows(&mut reader, end, |row| {
                 row.decode().ok().is_none_or(|found| {
                     found.is_booked || is_restored(&until, &outbox.options.node, found) == Some(true)
                 })
             })?;
-            if reader.next() > first {
+            if reader.next_row_number() > first {
                 tracing::warn!(
-                    rows = reader.next() - first,
+                    rows = reader.next_row_number() - first,
                     "ledger: CDRs from a previous cluster are not charged, because a restore or their replica has covered their time"
                 );
             }
-            Ok::<_, Error>(reader.next())
+            Ok::<_, Error>(reader.next_row_number())
         });
-        skipped.await.map_err(failed)?
+        skipped.await.map_err(storage_error)?
     }
 
     /// Posts one batch of CDR charges, and returns whether the ledger accepted it. The ledger rejects a batch that does
     /// not start at the first row that it has not charged yet; that row number is then saved for the retry.
-    async fn enter(&mut self, outbox: &Outbox, ledger: &dyn Ledger, booking: CdrPosting) -> Result<bool, Error> {
-        let (number, until) = (booking.outbox, booking.until);
-        let earlier = outbox.state().booked.found_at;
-        outbox.state().booked.found_at = earlier.or(booking.after);
-        let answer = tokio::time::timeout(LEDGER_TIMEOUT, ledger.book(booking)).await;
-        match answer.map_err(|_| failed("the ledger timed out"))?.map_err(failed)? {
+    async fn post_batch(&mut self, outbox: &Outbox, ledger: &dyn Ledger, booking: CdrPosting) -> Result<bool, Error> {
+        let number = booking.outbox;
+        let until = booking.until;
+        let earlier = outbox.lock_state().posted_rows.found_at;
+        outbox.lock_state().posted_rows.found_at = earlier.or(booking.after);
+        let answer = tokio::time::timeout(LEDGER_TIMEOUT, ledger.post_charges(booking)).await;
+        match answer.map_err(|_| storage_error("the ledger timed out"))?.map_err(storage_error)? {
             ChangeOutcome::Done => {
                 self.reported = (number, Some(until));
-                outbox.state().note_booked(until)?;
+                outbox.lock_state().note_posted(until)?;
                 Ok(true)
             }
             ChangeOutcome::Elsewhere(place) => {
                 self.reported = (number, place);
-                outbox.state().booked.found_at = earlier;
+                outbox.lock_state().posted_rows.found_at = earlier;
                 Ok(false)
             }
-            ChangeOutcome::Stranger => Err(failed("this node is no longer a member of its cluster")),
-            ChangeOutcome::Known(_) | ChangeOutcome::NoAccount => Err(failed("unexpected response from the ledger")),
+            ChangeOutcome::Stranger => Err(storage_error("this node is no longer a member of its cluster")),
+            ChangeOutcome::Known(_) | ChangeOutcome::NoAccount => {
+                Err(storage_error("unexpected response from the ledger"))
+            }
         }
     }
 
     /// Lists the ended processes whose CDRs are all charged, but whose remaining credit the ledger has not been told to
     /// release. They are this node's earlier processes, and those of removed nodes whose CDRs this node has taken over.
-    fn to_settle(&self, outbox: &Outbox, ledger: &dyn Ledger, run: NodeRun) -> Vec<(NodeId, u64)> {
-        let (cluster, taken) = (ledger.replicated(), outbox.state().kept.taken_over());
+    fn list_runs_to_settle(&self, outbox: &Outbox, ledger: &dyn Ledger, run: NodeRun) -> Vec<(NodeId, u64)> {
+        let cluster = ledger.replicated_state();
+        let taken = outbox.lock_state().replicas.taken_over();
         // A previous cluster's node ID is valid in this ledger only if the ledger knows that node's outbox.
-        let had = |node: &NodeId| !is_former(*node) || ledger.place(*node).is_some();
-        let removed = taken.into_iter().filter(had).map(number_there).filter(|node| cluster.was_removed(*node));
+        let had = |node: &NodeId| !is_former(*node) || ledger.posting_cursor(*node).is_some();
+        let removed = taken.into_iter().filter(had).map(id_in_former_cluster).filter(|node| cluster.was_removed(*node));
         let all = std::iter::once((run.node, run.number)).chain(removed.map(|node| (node, ALL_RUNS)));
         all.filter(|(node, _)| !self.settled.contains(node)).collect()
     }

@@ -56,12 +56,12 @@ impl FileCursor {
     /// A cursor before all rows written at or after `time` (RFC 3339 in UTC).
     #[must_use]
     pub fn since(time: &str) -> Self {
-        Self { file: csv_file::stamp(time), byte: 0 }
+        Self { file: csv_file::file_timestamp(time), byte: 0 }
     }
 
     /// When its file was written, in RFC 3339; `None` before the first file.
     #[must_use]
-    pub fn time(&self) -> Option<String> {
+    pub fn file_time(&self) -> Option<String> {
         time_of(&self.file)
     }
 }
@@ -100,8 +100,8 @@ pub struct RowPage {
 ///
 /// # Errors
 /// Fails if the directory cannot be read or a file is damaged.
-pub fn rows(folder: &Path, filter: &Filter) -> io::Result<Vec<RowByColumnName>> {
-    Ok(newest(folder, filter, PageBudget::UNLIMITED)?.rows.into_iter().map(|(row, _)| row).collect())
+pub fn read_newest_rows(folder: &Path, filter: &Filter) -> io::Result<Vec<RowByColumnName>> {
+    Ok(read_newest_page(folder, filter, PageBudget::UNLIMITED)?.rows.into_iter().map(|(row, _)| row).collect())
 }
 
 /// The limits of one page. It gets further than the previous page however small they are.
@@ -121,9 +121,9 @@ impl PageBudget {
 /// The next matching rows after a cursor.
 ///
 /// # Errors
-/// As [`rows`].
-pub fn after(folder: &Path, from: &FileCursor, filter: &Filter, budget: PageBudget) -> io::Result<RowPage> {
-    read_files(files(folder, &from.file)?, from, filter, budget)
+/// As [`read_newest_rows`].
+pub fn read_page_after(folder: &Path, from: &FileCursor, filter: &Filter, budget: PageBudget) -> io::Result<RowPage> {
+    read_files(list_files_from(folder, &from.file)?, from, filter, budget)
 }
 
 fn read_files(
@@ -132,13 +132,14 @@ fn read_files(
     filter: &Filter,
     budget: PageBudget,
 ) -> io::Result<RowPage> {
-    let (began, mut part) = (Instant::now(), RowPage { end: from.clone(), ..RowPage::default() });
+    let began = Instant::now();
+    let mut part = RowPage { end: from.clone(), ..RowPage::default() };
     let mut room = RemainingPageCapacity { rows: filter.limit, bytes: budget.bytes };
     for (place, path) in files.into_iter().filter(|(place, _)| *place >= from.file) {
         let begin = if place == from.file { from.byte } else { 0 };
         let is_late = part.end != *from && began.elapsed() >= budget.time;
         part.more = is_late
-            || match part.read(&path, &FileCursor { file: place, byte: begin }, filter, &mut room) {
+            || match part.read_file(&path, &FileCursor { file: place, byte: begin }, filter, &mut room) {
                 // The file was collected meanwhile.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => false,
                 is_whole => !is_whole?,
@@ -153,11 +154,14 @@ fn read_files(
 /// The first page of the newest `filter.limit` matching rows.
 ///
 /// # Errors
-/// As [`rows`].
-pub fn newest(folder: &Path, filter: &Filter, budget: PageBudget) -> io::Result<RowPage> {
-    let (files, began) = (files(folder, "")?, Instant::now());
-    let (mut left, mut from, mut searched_since) = (filter.limit.max(1), FileCursor::default(), None);
-    let since = filter.since.as_deref().map(csv_file::stamp);
+/// As [`read_newest_rows`].
+pub fn read_newest_page(folder: &Path, filter: &Filter, budget: PageBudget) -> io::Result<RowPage> {
+    let files = list_files_from(folder, "")?;
+    let began = Instant::now();
+    let mut left = filter.limit.max(1);
+    let mut from = FileCursor::default();
+    let mut searched_since = None;
+    let since = filter.since.as_deref().map(csv_file::file_timestamp);
     // Only these are read again: the files with matches, and the last one for the cursor.
     let mut needed = Vec::new();
     for (place, path) in files.into_iter().rev() {
@@ -169,13 +173,14 @@ pub fn newest(folder: &Path, filter: &Filter, budget: PageBudget) -> io::Result<
             searched_since = time_of(&place);
             break;
         }
-        let begins = match begins(&path, filter) {
+        let begins = match matching_row_offsets(&path, filter) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             begins => begins?,
         };
         if needed.is_empty() || !begins.is_empty() {
             let byte = begins.get(begins.len().saturating_sub(left)).copied().unwrap_or(0);
-            (from, left) = (FileCursor { file: place.clone(), byte }, left.saturating_sub(begins.len()));
+            from = FileCursor { file: place.clone(), byte };
+            left = left.saturating_sub(begins.len());
             needed.push((place, path));
         }
     }
@@ -187,7 +192,7 @@ pub fn newest(folder: &Path, filter: &Filter, budget: PageBudget) -> io::Result<
 ///
 /// # Errors
 /// Fails if the directory cannot be read.
-pub fn oldest(folder: &Path) -> io::Result<Option<(String, u64)>> {
+pub fn find_oldest_file(folder: &Path) -> io::Result<Option<(String, u64)>> {
     let first = unsorted_files(folder)?.min();
     Ok(first.and_then(|(place, _)| Some((time_of(&place)?, place.split_once('-')?.1.parse().ok()?))))
 }
@@ -195,28 +200,31 @@ pub fn oldest(folder: &Path) -> io::Result<Option<(String, u64)>> {
 /// The time in a file's sort key, in RFC 3339.
 fn time_of(place: &str) -> Option<String> {
     let part = |from: usize, to: usize| place.get(from..to);
-    let (date, time) = ([part(0, 4)?, part(4, 6)?, part(6, 8)?], [part(9, 11)?, part(11, 13)?, part(13, 15)?]);
+    let date = [part(0, 4)?, part(4, 6)?, part(6, 8)?];
+    let time = [part(9, 11)?, part(11, 13)?, part(13, 15)?];
     Some(format!("{}T{}Z", date.join("-"), time.join(":")))
 }
 
 /// The exported files with their sort keys. Files of different nodes in one directory may have the same key.
 fn unsorted_files(folder: &Path) -> io::Result<impl Iterator<Item = (String, PathBuf)> + use<>> {
     let paths = fs::read_dir(folder)?.filter_map(|entry| entry.ok().map(|entry| entry.path()));
-    Ok(paths.filter_map(|path| Some((csv_file::place(&path)?.to_owned(), path))))
+    Ok(paths.filter_map(|path| Some((csv_file::file_sort_key(&path)?.to_owned(), path))))
 }
 
 /// At least the files from the key `from` on, in order. A suffix makes equal keys distinct.
-fn files(folder: &Path, from: &str) -> io::Result<Vec<(String, PathBuf)>> {
+fn list_files_from(folder: &Path, from: &str) -> io::Result<Vec<(String, PathBuf)>> {
     let is_wanted = |place: &str| place >= from || from.starts_with(place);
     let mut files: Vec<_> = unsorted_files(folder)?.filter(|(place, _)| is_wanted(place)).collect();
     files.sort_unstable();
-    let (mut former, mut alike) = (String::new(), 0);
+    let mut former = String::new();
+    let mut alike = 0;
     for (place, _) in &mut files {
         if *place == former {
             alike += 1;
             place.push_str(&format!("-{alike}"));
         } else {
-            (former, alike) = (place.clone(), 0);
+            former = place.clone();
+            alike = 0;
         }
     }
     Ok(files)
@@ -230,24 +238,25 @@ struct RemainingPageCapacity {
 
 impl RowPage {
     /// Reads a file from a cursor; returns `false` if the response fills up before the end.
-    fn read(
+    fn read_file(
         &mut self,
         path: &Path,
         from: &FileCursor,
         filter: &Filter,
         room: &mut RemainingPageCapacity,
     ) -> io::Result<bool> {
-        let (mut reader, wanted) = open(path, from.byte, filter)?;
+        let (mut reader, wanted) = open_file_at(path, from.byte, filter)?;
         let mut row = StringRecord::new();
         while reader.read_record(&mut row)? {
             let behind = FileCursor { file: from.file.clone(), byte: reader.position().byte() };
-            if wanted.fits(&row) {
+            if wanted.matches_row(&row) {
                 let bytes = row.as_slice().len() + COLUMN_NAME_BYTES_PER_ROW;
                 if room.rows == 0 || bytes > room.bytes && !self.rows.is_empty() {
                     return Ok(false);
                 }
-                (room.rows, room.bytes) = (room.rows - 1, room.bytes.saturating_sub(bytes));
-                self.rows.push((wanted.columns(&row), behind.clone()));
+                room.rows -= 1;
+                room.bytes = room.bytes.saturating_sub(bytes);
+                self.rows.push((wanted.row_by_column_name(&row), behind.clone()));
             }
             self.end = behind;
         }
@@ -256,18 +265,19 @@ impl RowPage {
 }
 
 /// The byte offset of each matching row in a file.
-fn begins(path: &Path, filter: &Filter) -> io::Result<Vec<u64>> {
-    let (mut reader, wanted) = open(path, 0, filter)?;
-    let (mut begins, mut row) = (Vec::new(), StringRecord::new());
+fn matching_row_offsets(path: &Path, filter: &Filter) -> io::Result<Vec<u64>> {
+    let (mut reader, wanted) = open_file_at(path, 0, filter)?;
+    let mut begins = Vec::new();
+    let mut row = StringRecord::new();
     while reader.read_record(&mut row)? {
-        if wanted.fits(&row) {
+        if wanted.matches_row(&row) {
             begins.extend(row.position().map(csv::Position::byte));
         }
     }
     Ok(begins)
 }
 
-fn open<'f>(path: &Path, byte: u64, filter: &'f Filter) -> io::Result<(csv::Reader<File>, ResolvedFilter<'f>)> {
+fn open_file_at<'f>(path: &Path, byte: u64, filter: &'f Filter) -> io::Result<(csv::Reader<File>, ResolvedFilter<'f>)> {
     let mut reader = csv::Reader::from_reader(File::open(path)?);
     let header = reader.headers()?.clone();
     if byte > 0 {
@@ -298,7 +308,7 @@ impl<'f> ResolvedFilter<'f> {
     fn new(header: StringRecord, filter: &'f Filter) -> Self {
         let at = |name: &str| header.iter().position(|column| column == name);
         Self {
-            number: filter.number.as_deref().map(digits),
+            number: filter.number.as_deref().map(significant_digits),
             ended: at("ended"),
             answered: at("answered"),
             closes: at("final"),
@@ -313,7 +323,7 @@ impl<'f> ResolvedFilter<'f> {
         }
     }
 
-    fn fits(&self, row: &StringRecord) -> bool {
+    fn matches_row(&self, row: &StringRecord) -> bool {
         let filter = self.filter;
         let value = |at: Option<usize>| at.and_then(|at| row.get(at)).unwrap_or_default();
         let is_any = |wanted: &Option<String>, places: &[Option<usize>]| {
@@ -336,13 +346,13 @@ impl<'f> ResolvedFilter<'f> {
             })
     }
 
-    fn columns(&self, row: &StringRecord) -> RowByColumnName {
+    fn row_by_column_name(&self, row: &StringRecord) -> RowByColumnName {
         self.header.iter().zip(row).map(|(column, value)| (column.to_owned(), value.to_owned())).collect()
     }
 }
 
 /// A number's digits without leading zeros (international or trunk prefix).
-fn digits(number: &str) -> String {
+fn significant_digits(number: &str) -> String {
     let digits: String = number.chars().filter(char::is_ascii_digit).collect();
     digits.trim_start_matches('0').to_owned()
 }

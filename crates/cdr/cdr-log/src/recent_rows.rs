@@ -1,7 +1,7 @@
 //! The newest finished rows, in memory. All readers that keep up share them, so that each is decoded and formatted once,
 //! and only a reader that is behind reads the disk.
 
-use crate::csv_file::CsvRowBuffers;
+use crate::csv_row::CsvRowBuffers;
 use crate::finished_row::{FinishedRow, OriginNode};
 use cdr::Cdr;
 use std::collections::VecDeque;
@@ -29,13 +29,13 @@ impl LoggedRow {
 
     /// The decoded row. The CSV export reports an unreadable one and sets it aside, so other readers skip it.
     pub(crate) fn decode(&self) -> Result<&Arc<FinishedRow>, &call_record::Error> {
-        self.decoded.get_or_init(|| FinishedRow::read(&self.bytes).map(Arc::new)).as_ref()
+        self.decoded.get_or_init(|| FinishedRow::decode(&self.bytes).map(Arc::new)).as_ref()
     }
 
     /// The row's columns, if it is readable. `own` is this node.
-    pub(crate) fn columns(&self, own: &OriginNode, buffers: &mut CsvRowBuffers) -> Option<Cdr> {
+    pub(crate) fn cached_columns(&self, own: &OriginNode, buffers: &mut CsvRowBuffers) -> Option<Cdr> {
         let row = self.decode().ok()?;
-        Some(self.columns.get_or_init(|| buffers.cdr(own, row)).clone())
+        Some(self.columns.get_or_init(|| buffers.build_cdr(own, row)).clone())
     }
 }
 
@@ -68,7 +68,7 @@ impl RecentRows {
     }
 
     /// Frees the rows that all readers with these cursors have consumed. One that is behind keeps none in memory.
-    pub(crate) fn release(&mut self, cursors: impl Iterator<Item = u64>) {
+    pub(crate) fn release_consumed_rows(&mut self, cursors: impl Iterator<Item = u64>) {
         let Some(slowest) = cursors.filter(|cursor| *cursor >= self.first).min() else { return };
         while let Some(oldest) = self.rows.pop_front_if(|row| row.number < slowest) {
             self.first = oldest.number + 1;
@@ -76,7 +76,7 @@ impl RecentRows {
     }
 
     /// The rows from a number on; `None` if some of them are only on the disk.
-    pub(crate) fn from(&self, number: u64) -> Option<impl Iterator<Item = &Arc<LoggedRow>>> {
+    pub(crate) fn rows_from(&self, number: u64) -> Option<impl Iterator<Item = &Arc<LoggedRow>>> {
         (number >= self.first).then(|| self.rows.range(self.rows.partition_point(|row| row.number < number)..))
     }
 }

@@ -1,6 +1,7 @@
 //! The rows that a sink has rejected: one file per sink, with one JSON object per line, until they are replayed.
 
-use crate::csv_file::{sync_folder, time_text};
+use crate::csv_file::sync_folder;
+use crate::csv_row::time_text;
 use cdr::{Cdr, RejectedRow};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
@@ -35,11 +36,12 @@ impl RejectedRowsFile {
     }
 
     /// Appends the rejected ones of `rows`, and syncs the file.
-    pub(crate) fn append(&self, rows: &[Cdr], rejected: &[RejectedRow]) -> io::Result<()> {
+    pub(crate) fn append_rejected_rows(&self, rows: &[Cdr], rejected: &[RejectedRow]) -> io::Result<()> {
         fs::create_dir_all(&self.folder)?;
         let _lock = self.lock()?;
         let mut file = OpenOptions::new().create(true).read(true).append(true).open(&self.path)?;
-        let (length, mut last) = (file.metadata()?.len(), *b"\n");
+        let length = file.metadata()?.len();
+        let mut last = *b"\n";
         if length >= MAX_REJECTED_ROWS_FILE_BYTES {
             return Err(io::Error::other(format!("{} is full; run `tandem sinks replay`", self.path.display())));
         }
@@ -56,8 +58,8 @@ impl RejectedRowsFile {
     ///
     /// # Errors
     /// The file cannot be read.
-    pub fn first_ended(&self) -> io::Result<Option<Wall>> {
-        let Some(file) = self.open()? else { return Ok(None) };
+    pub fn first_row_end_time(&self) -> io::Result<Option<Wall>> {
+        let Some(file) = self.open_if_present()? else { return Ok(None) };
         let first = BufReader::new(file).split(b'\n').find_map(|line| line.map(|line| decode(&line)).transpose());
         Ok(first.transpose()?.map(|row| row.ended()))
     }
@@ -67,22 +69,27 @@ impl RejectedRowsFile {
     ///
     /// # Errors
     /// `send` failed, or the file cannot be rewritten. It then keeps all its rows.
-    pub fn replay(
+    pub fn replay_rows(
         &self,
         skip: u64,
         most: usize,
         send: impl FnOnce(&[Cdr]) -> Result<SinkSendOutcome, cdr::Error>,
     ) -> io::Result<(SinkSendOutcome, bool)> {
-        let Some(file) = self.open()? else { return Ok((SinkSendOutcome::default(), false)) };
+        let Some(file) = self.open_if_present()? else { return Ok((SinkSendOutcome::default(), false)) };
         // The feed may be writing beyond this length.
         let length = self.lock().and_then(|_lock| file.metadata())?.len();
-        let (mut start, mut end, mut rows, mut ends) = (0, 0, Vec::new(), Vec::new());
+        let mut start = 0;
+        let mut end = 0;
+        let mut rows = Vec::new();
+        let mut ends = Vec::new();
         for (line, number) in BufReader::new((&file).take(length)).split(b'\n').zip(1_u64..) {
             let line = line?;
             end = length.min(end + line.len() as u64 + 1);
             if number <= skip {
                 start = end;
-            } else if let Some(row) = decode(&line).filter(|_| rows.len() < most) {
+            } else if let Some(row) = decode(&line)
+                && rows.len() < most
+            {
                 rows.push(row);
                 ends.push(end);
             } else if rows.is_empty() {
@@ -97,12 +104,12 @@ impl RejectedRowsFile {
         }
         let sent = send(&rows).map_err(io::Error::other)?;
         let end = ends[..sent.rows].last().copied().unwrap_or(start);
-        self.splice(&file, start..end, &encode(&rows, &sent.rejected)?)?;
+        self.replace_byte_range(&file, start..end, &encode(&rows, &sent.rejected)?)?;
         Ok((sent, end < length))
     }
 
     /// Replaces a range of bytes atomically, and deletes the file if nothing is left.
-    fn splice(&self, mut old: &File, range: Range<u64>, lines: &[u8]) -> io::Result<()> {
+    fn replace_byte_range(&self, mut old: &File, range: Range<u64>, lines: &[u8]) -> io::Result<()> {
         let _lock = self.lock()?;
         let metadata = old.metadata()?;
         if fs::metadata(&self.path).ok().is_none_or(|current| current.ino() != metadata.ino()) {
@@ -124,7 +131,7 @@ impl RejectedRowsFile {
         sync_folder(&self.folder)
     }
 
-    fn open(&self) -> io::Result<Option<File>> {
+    fn open_if_present(&self) -> io::Result<Option<File>> {
         match File::open(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             opened => opened.map(Some),
@@ -140,7 +147,8 @@ impl RejectedRowsFile {
 }
 
 fn encode(rows: &[Cdr], rejected: &[RejectedRow]) -> io::Result<Vec<u8>> {
-    let (time, mut lines) = (time_text(supervise::now().wall), Vec::new());
+    let time = time_text(supervise::now().wall);
+    let mut lines = Vec::new();
     for RejectedRow { index, reason } in rejected {
         let row = rows.get(*index).map(Cdr::to_map);
         writeln!(lines, "{}", serde_json::json!({ "time": time, "reason": reason, "cdr": row }))?;
@@ -168,31 +176,31 @@ mod tests {
     fn replay_removes_only_delivered_rows() {
         let dir = tempfile::tempdir().unwrap();
         let file = RejectedRowsFile::new(dir.path(), "db");
-        let append = |id: &str| file.append(&[Cdr::from_values([id])], &refused(0)).unwrap();
+        let append = |id: &str| file.append_rejected_rows(&[Cdr::from_values([id])], &refused(0)).unwrap();
         let ids = || -> String {
             let id = |line: &str| decode(line.as_bytes()).map_or_else(|| "?".to_owned(), |row| row.id().to_owned());
             fs::read_to_string(&file.path).unwrap().lines().map(id).collect()
         };
         let accept = |rows: &[Cdr]| Ok(SinkSendOutcome { rows: rows.len(), rejected: Vec::new() });
         ["a", "b", "c", "d"].into_iter().for_each(append);
-        assert!(file.replay(0, 9, |_| Err(cdr::Error::Unavailable("down".to_owned()))).is_err());
-        let beside_the_feed = file.replay(0, 3, |_| {
+        assert!(file.replay_rows(0, 9, |_| Err(cdr::Error::Unavailable("down".to_owned()))).is_err());
+        let beside_the_feed = file.replay_rows(0, 3, |_| {
             append("e");
             Ok(SinkSendOutcome { rows: 2, rejected: refused(1) })
         });
         assert_eq!((beside_the_feed.unwrap().1, &*ids()), (true, "bcde"));
-        let overtaken = file.replay(0, 9, |rows| {
-            file.replay(1, 1, accept).unwrap();
+        let overtaken = file.replay_rows(0, 9, |rows| {
+            file.replay_rows(1, 1, accept).unwrap();
             append("f");
             accept(rows)
         });
         assert_eq!((overtaken.is_err(), &*ids()), (true, "bdef"));
-        assert!(!file.replay(0, 9, accept).unwrap().1 && !file.path.exists());
+        assert!(!file.replay_rows(0, 9, accept).unwrap().1 && !file.path.exists());
 
         fs::write(&file.path, "{\"cdr\":").unwrap();
         append("g");
-        let (damaged, has_more) = file.replay(0, 9, accept).unwrap();
+        let (damaged, has_more) = file.replay_rows(0, 9, accept).unwrap();
         assert!(has_more && damaged.rejected[0].reason.contains("line 1"));
-        assert_eq!((file.replay(1, 9, accept).unwrap().0.rows, &*ids()), (1, "?"));
+        assert_eq!((file.replay_rows(1, 9, accept).unwrap().0.rows, &*ids()), (1, "?"));
     }
 }

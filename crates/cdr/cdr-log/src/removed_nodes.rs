@@ -15,9 +15,9 @@ use super::outbox::replicas::ReplicaInfo;
 use super::outbox::sinks::REPLICA_EXPORT_CURSOR_KEY;
 use super::outbox::{OpenRowId, Outbox, OutboxState, close_orphan, name_of};
 use super::wire::{InterNodeMessage, ReplicaVersion};
-use super::{Handle, apart, count};
+use super::{Handle, run_blocking, to_gauge_value};
 use crate::cluster::ClusterAccess;
-use crate::error::{Error, failed};
+use crate::error::{Error, storage_error};
 use crate::finished_row::FinishedRow;
 use crate::log::number_of;
 use crate::posting::{ChargedReplicaRows, Ledger};
@@ -50,8 +50,8 @@ pub(crate) struct RemovedNodeRow {
 
 impl RemovedNodeRow {
     /// Marks a finished row if it is charged already. `writer` is the removed node's name.
-    fn note_booked(&mut self, charged: &ChargedReplicaRows, writer: &str) {
-        self.found.is_booked |= self.number.is_some_and(|number| charged.has(writer, number, &self.found));
+    fn note_posted(&mut self, charged: &ChargedReplicaRows, writer: &str) {
+        self.found.is_booked |= self.number.is_some_and(|number| charged.is_charged(writer, number, &self.found));
     }
 }
 
@@ -59,20 +59,27 @@ impl RemovedNodeRow {
 pub(crate) type RemovedNodeOpenRowKeys = FxHashMap<OpenRowId, Vec<u8>>;
 
 /// Finds removed nodes and takes over their CDRs in the background.
-pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
-    let left = records.outbox.state().kept.left(&cluster.replicated());
-    metrics::gauge!("tandem_cdr_legacies").set(count(left.len() as u64));
+pub(crate) fn follow_removed_nodes(records: &Handle, cluster: &Arc<dyn Ledger>) {
+    let left = records.outbox.lock_state().replicas.replicas_to_take_over(&cluster.replicated_state());
+    metrics::gauge!("tandem_cdr_legacies").set(to_gauge_value(left.len() as u64));
     // Only the other members can tell whether this disk is outdated.
-    let is_ready = || cluster.is_settled() && records.knows_its_past(others(&**cluster));
+    let is_ready = || cluster.has_finished_starting() && records.has_recovered_earlier_rows(other_members(&**cluster));
     if left.is_empty() || !is_ready() || records.is_inheriting.swap(true, Ordering::AcqRel) {
         return;
     }
-    let (records, cluster) = (records.clone(), Arc::clone(cluster));
+    let records = records.clone();
+    let cluster = Arc::clone(cluster);
     supervise::spawn(async move {
         for (node, copy) in left {
             let name = copy.origin.node.clone();
             let take_over = async {
-                inherit(&records.outbox, &*cluster, (node, ChargedReplicaRows::of(&*cluster, node)), copy).await
+                take_over_replica(
+                    &records.outbox,
+                    &*cluster,
+                    (node, ChargedReplicaRows::of_node(&*cluster, node)),
+                    copy,
+                )
+                .await
             };
             if let Some(Err(error)) = supervise::catch_panic("cdr_takeover", take_over).await {
                 tracing::error!(%error, node = &*name, "cdr: failed to take over the CDRs of a removed node; retrying");
@@ -84,7 +91,7 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
 }
 
 /// Takes over a removed node's CDR rows, unless another node has a newer replica.
-async fn inherit(
+async fn take_over_replica(
     outbox: &Arc<Outbox>,
     cluster: &dyn Ledger,
     (node, charged): (NodeId, ChargedReplicaRows),
@@ -92,36 +99,39 @@ async fn inherit(
 ) -> Result<(), Error> {
     // A node of a previous cluster may still join with its own rows. Once it has, the replica can be dropped.
     let (waits, is_looked_into) = {
-        let state = outbox.state();
-        (is_former(node) && !state.homes.is_over(node), state.kept.is_looked_into(node))
+        let state = outbox.lock_state();
+        (is_former(node) && !state.ownership.is_over(node), state.replicas.was_scanned(node))
     };
     let open = match waits && is_looked_into {
         true => RemovedNodeOpenRowKeys::default(),
-        false => on_disk(outbox, move |outbox| outbox.open_rows_of(node)).await?,
+        false => run_on_disk_thread(outbox, move |outbox| outbox.open_rows_of(node)).await?,
     };
-    match has_the_last_copy(cluster, node, copy.mark).await {
+    match has_the_last_copy(cluster, node, copy.version).await {
         Some(true) if !waits => {}
         Some(false) => {
             tracing::info!(
                 node = &*copy.origin.node,
                 "cdr: another node has a newer replica of a removed node's CDRs; discarding the local replica"
             );
-            return on_disk(outbox, move |outbox| outbox.let_go(node, copy.mark)).await.map(|_| ());
+            return run_on_disk_thread(outbox, move |outbox| outbox.drop_replica(node, copy.version)).await.map(|_| ());
         }
         Some(true) | None => return Ok(()),
     }
     let replica = copy.clone();
-    on_disk(outbox, move |outbox| outbox.rebuild_files(node, &replica)).await?;
-    let (mut rows, open) = (0, Arc::new(open));
+    run_on_disk_thread(outbox, move |outbox| outbox.rebuild_files(node, &replica)).await?;
+    let mut rows = 0;
+    let open = Arc::new(open);
     // Finished rows first, because each also removes the open row of the same call.
     for kind in [b"r", b"o"] {
         let mut from = kind.to_vec();
         loop {
-            let (mut page, next) = on_disk(outbox, move |outbox| outbox.state().page_of(node, &from, kind)).await?;
-            page.iter_mut().for_each(|removed| removed.note_booked(&charged, &copy.origin.node));
+            let (mut page, next) =
+                run_on_disk_thread(outbox, move |outbox| outbox.lock_state().page_of(node, &from, kind)).await?;
+            page.iter_mut().for_each(|removed| removed.note_posted(&charged, &copy.origin.node));
 
-            let (copy, open) = (copy.clone(), Arc::clone(&open));
-            rows += on_disk(outbox, move |outbox| outbox.state().take_over(&copy, page, &open)).await?;
+            let copy = copy.clone();
+            let open = Arc::clone(&open);
+            rows += run_on_disk_thread(outbox, move |outbox| outbox.lock_state().take_over(&copy, page, &open)).await?;
             let Some(next) = next else { break };
             from = next;
         }
@@ -133,41 +143,46 @@ async fn inherit(
 
     if matches!(charged, ChargedReplicaRows::ByRestore(_)) {
         // The node may still join with the same rows.
-        cluster.note_inherited((*copy.origin.node).into()).await.map_err(failed)?;
+        cluster.note_inherited((*copy.origin.node).into()).await.map_err(storage_error)?;
     }
-    on_disk(outbox, move |outbox| outbox.note_taken_over(node, copy)).await
+    run_on_disk_thread(outbox, move |outbox| outbox.note_taken_over(node, copy)).await
 }
 
-async fn on_disk<T: Send + 'static>(
+async fn run_on_disk_thread<T: Send + 'static>(
     outbox: &Arc<Outbox>,
     work: impl FnOnce(&Outbox) -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    apart(Arc::clone(outbox), work).await.map_err(failed)?
+    run_blocking(Arc::clone(outbox), work).await.map_err(storage_error)?
 }
 
 /// Whether no other node has a newer replica of a removed node's rows; `None` if any node does not respond.
 async fn has_the_last_copy(cluster: &dyn ClusterAccess, node: NodeId, mark: ReplicaVersion) -> Option<bool> {
-    let (mut is_last, is_former) = (true, is_former(node));
+    let mut is_last = true;
+    let is_former = is_former(node);
     // An older release would mistake the ID for another node's, so it cannot answer until upgraded.
     let knows = |member: &Member| !is_former || member.protocol >= FORMER_CLUSTERS_MIN_PROTOCOL;
-    if !cluster.replicated().members().values().all(|member| member.witness || knows(member)) {
+    if !cluster.replicated_state().members().values().all(|member| member.witness || knows(member)) {
         return None;
     }
-    for member in others(cluster) {
+    for member in other_members(cluster) {
         let query = if is_former {
             InterNodeMessage::FormerReplicaPosition { node }
         } else {
             InterNodeMessage::ReplicaPosition { node }
         };
-        let answer = cluster.ask(member, query.encode(cluster.encoding(member)), REMOVED_NODE_QUERY_TIMEOUT).await?;
+        let answer = cluster
+            .ask_node(member, query.encode(cluster.body_encoding_for(member)), REMOVED_NODE_QUERY_TIMEOUT)
+            .await?;
         let other = wire::decode::<Option<ReplicaVersion>>(&answer)?;
-        is_last &= other.is_none_or(|other| (other.worth(), member) < (mark.worth(), cluster.me()));
+        is_last &=
+            other.is_none_or(|other| (other.takeover_rank(), member) < (mark.takeover_rank(), cluster.own_node_id()));
     }
     Some(is_last)
 }
 
-pub(crate) fn others(cluster: &dyn ClusterAccess) -> Vec<NodeId> {
-    let (me, replicated) = (cluster.me(), cluster.replicated());
+pub(crate) fn other_members(cluster: &dyn ClusterAccess) -> Vec<NodeId> {
+    let me = cluster.own_node_id();
+    let replicated = cluster.replicated_state();
     let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
     others.map(|member| member.id).collect()
 }
@@ -176,11 +191,12 @@ impl Outbox {
     /// Indexes a removed node's open CDR rows by call and attempt. Also records the calls, open or finished, that the
     /// removed node had itself taken over, because their previous owners will ask about them.
     pub(crate) fn open_rows_of(&self, node: NodeId) -> Result<RemovedNodeOpenRowKeys, Error> {
-        let (mut open, mut undecided) = (RemovedNodeOpenRowKeys::default(), FxHashSet::default());
+        let mut open = RemovedNodeOpenRowKeys::default();
+        let mut undecided = FxHashSet::default();
         for kind in [b"o", b"r"] {
             let mut from = kind.to_vec();
             loop {
-                let (page, next) = self.state().page_of(node, &from, kind)?;
+                let (page, next) = self.lock_state().page_of(node, &from, kind)?;
                 for removed in page {
                     let row = &removed.found.row;
                     undecided.extend((row.takeovers > 0).then_some(row.call));
@@ -192,7 +208,7 @@ impl Outbox {
                 from = next;
             }
         }
-        self.state().kept.note_undecided(node, undecided);
+        self.lock_state().replicas.note_undecided(node, undecided);
         Ok(open)
     }
 }
@@ -206,7 +222,10 @@ impl OutboxState {
         from: &[u8],
         kind: &[u8; 1],
     ) -> Result<(Vec<RemovedNodeRow>, Option<Vec<u8>>), Error> {
-        let (mut page, mut strange, mut bytes, mut next) = (Vec::new(), Vec::new(), 0, None);
+        let mut page = Vec::new();
+        let mut strange = Vec::new();
+        let mut bytes = 0;
+        let mut next = None;
         let exported = self.log.get(&copied_key(node, REPLICA_EXPORT_CURSOR_KEY)).map_or(0, number_of);
         let is_outdated = self.is_outdated(node);
         let rows = self.rows_of(node, from).take_while(|(there, _)| there.starts_with(kind));
@@ -216,7 +235,7 @@ impl OutboxState {
                 break;
             }
             let key = copied_key(node, there);
-            match FinishedRow::read(value) {
+            match FinishedRow::decode(value) {
                 Ok(mut found) => {
                     let number = row_number(there);
                     found.row.extension.is_exported |= number.is_some_and(|number| number < exported);
@@ -228,7 +247,7 @@ impl OutboxState {
             bytes += value.len();
         }
         for (key, value, error) in strange {
-            self.set_aside(&key, &value, &error)?;
+            self.set_aside_unreadable_value(&key, &value, &error)?;
         }
         Ok((page, next))
     }
@@ -241,8 +260,10 @@ impl OutboxState {
         open: &RemovedNodeOpenRowKeys,
     ) -> Result<u64, Error> {
         page.retain(|removed| self.log.get(&removed.key).is_some());
-        let (mut batch, mut finished, mut orphans, count) =
-            (KeyValueBatch::default(), Vec::new(), Vec::new(), page.len());
+        let mut batch = KeyValueBatch::default();
+        let mut finished = Vec::new();
+        let mut orphans = Vec::new();
+        let count = page.len();
         for RemovedNodeRow { key, mut found, is_open, is_outdated, .. } in page {
             batch.delete(&key);
             found.origin.get_or_insert_with(|| copy.origin.clone());
@@ -258,11 +279,11 @@ impl OutboxState {
             if found.row.takeovers > 0 {
                 note_taken(&mut batch, &found.row, supervise::now().wall);
             }
-            let key = self.open_keys(1)[0];
-            batch.put(key, FinishedRow::bytes(&found.row, found.origin.as_ref())?);
+            let key = self.allocate_open_row_keys(1)[0];
+            batch.put(key, FinishedRow::encode_unposted(&found.row, found.origin.as_ref())?);
             orphans.push((found.row.call, OrphanedRow::new(key, OrphanReason::Left)));
         }
-        self.append(batch, &finished)?;
+        self.append_foreign_rows(batch, &finished)?;
         orphans.into_iter().for_each(|(call, orphan)| self.orphans.entry(call).or_default().push(orphan));
         Ok(count as u64)
     }

@@ -4,12 +4,12 @@
 //! Each other node is queried once after each start: before it is sent anything that would overwrite its replica, and
 //! before any CDR from before that start is closed. The newest replica is authoritative.
 
-use super::apart;
 use super::op::ROW_KEY_RANGE_START;
 use super::outbox::Outbox;
+use super::run_blocking;
 use super::wire::{InterNodeMessage, ReplicaRowPage};
 use crate::cluster::ClusterAccess;
-use crate::error::{Error, failed};
+use crate::error::{Error, storage_error};
 use crate::wire;
 use placement::NodeId;
 use primitives::clock::Wall;
@@ -27,22 +27,22 @@ const NEWER_REPLICA_MIN_LEAD_MS: u64 = 2_500;
 /// Asks the reachable nodes that have not been asked yet for their replicas of this node's CDRs.
 ///
 /// Finished rows below `booked` are already posted to the ledger.
-pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn ClusterAccess, booked: u64) {
-    let replicated = cluster.replicated();
-    for peer in cluster.peers() {
+pub(crate) async fn ask_remaining_nodes(outbox: &Arc<Outbox>, cluster: &dyn ClusterAccess, booked: u64) {
+    let replicated = cluster.replicated_state();
+    for peer in cluster.reachable_peers() {
         if outbox.has_asked(peer.id) {
             continue;
         }
         let Some(member) = replicated.member(peer.id) else { continue };
         let is_known = match peer.protocol {
             REPLICA_RESTORE_MIN_PROTOCOL.. if !member.witness => {
-                ask(outbox, cluster, (peer.id, &member.name), booked).await
+                ask_for_replica(outbox, cluster, (peer.id, &member.name), booked).await
             }
             _ => Ok(true),
         };
         match is_known {
             Ok(true) => {
-                outbox.state().past.asked.insert(peer.id);
+                outbox.lock_state().recovery.asked.insert(peer.id);
             }
             Ok(false) => {}
             Err(error) => {
@@ -53,20 +53,24 @@ pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn ClusterAccess, bo
 }
 
 /// Asks one node for its replica of this node's CDRs; returns `false` if it does not respond.
-async fn ask(
+async fn ask_for_replica(
     outbox: &Arc<Outbox>,
     cluster: &dyn ClusterAccess,
     (node, name): (NodeId, &str),
     booked: u64,
 ) -> Result<bool, Error> {
     let (incarnation, after) = {
-        let state = outbox.state();
-        (state.homes.last_incarnation(&cluster.replicated().id), state.past.until.0 + NEWER_REPLICA_MIN_LEAD_MS)
+        let state = outbox.lock_state();
+        (
+            state.ownership.last_incarnation(&cluster.replicated_state().id),
+            state.recovery.until.0 + NEWER_REPLICA_MIN_LEAD_MS,
+        )
     };
-    let (mut rows, mut from) = (Vec::new(), ROW_KEY_RANGE_START.to_vec());
+    let mut rows = Vec::new();
+    let mut from = ROW_KEY_RANGE_START.to_vec();
     let alive = loop {
-        let message = InterNodeMessage::Mine { incarnation, after, from }.encode(cluster.encoding(node));
-        let Some(answer) = cluster.ask(node, message, REPLICA_FETCH_TIMEOUT).await else { return Ok(false) };
+        let message = InterNodeMessage::Mine { incarnation, after, from }.encode(cluster.body_encoding_for(node));
+        let Some(answer) = cluster.ask_node(node, message, REPLICA_FETCH_TIMEOUT).await else { return Ok(false) };
         match wire::decode::<Option<ReplicaRowPage>>(&answer) {
             None => return Ok(false),
             // The node has no replica, or none newer than our disk.
@@ -80,10 +84,11 @@ async fn ask(
             }
         }
     };
-    let replicated = cluster.replicated();
-    outbox.state().note_outdated(|node| replicated.was_removed(node))?;
-    let recalled = apart(Arc::clone(outbox), move |outbox| outbox.recall(alive, rows, booked)).await;
-    let (open, finished) = recalled.map_err(failed)??;
+    let replicated = cluster.replicated_state();
+    outbox.lock_state().note_disk_outdated(|node| replicated.was_removed(node))?;
+    let recalled =
+        run_blocking(Arc::clone(outbox), move |outbox| outbox.restore_from_replica(alive, rows, booked)).await;
+    let (open, finished) = recalled.map_err(storage_error)??;
     tracing::warn!(
         node = name,
         open,

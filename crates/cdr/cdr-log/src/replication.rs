@@ -11,9 +11,9 @@ use super::outbox::Outbox;
 use super::outbox::reader::ReaderCursor;
 use super::outbox::replicas::MAX_REPLICA_ROWS;
 use super::wire::{InterNodeMessage, ReplicaVersion, ReplicationBatch};
-use super::{Handle, apart, count, removed_nodes, replica_restore};
-use crate::error::{Error, failed};
-use crate::posting::{Ledger, booked_of, has_caught_up};
+use super::{Handle, removed_nodes, replica_restore, run_blocking, to_gauge_value};
+use crate::error::{Error, storage_error};
+use crate::posting::{Ledger, has_caught_up, posted_rows_of};
 use crate::wire;
 use bytes::Bytes;
 use placement::{Cluster as Replicated, Liveness, NodeId};
@@ -73,11 +73,11 @@ struct ReplicatorState {
     cluster: Arc<dyn Ledger>,
     /// How many times this process has started a new replica of its CDRs.
     term: u64,
-    way: Option<ReplicationStream>,
+    stream: Option<ReplicationStream>,
     /// The nodes that may still hold an outdated replica of this node's CDRs; initially all of them.
-    former: Option<BTreeSet<NodeId>>,
+    former_holders: Option<BTreeSet<NodeId>>,
     /// Since when all nodes that could hold the CDR replica have been up.
-    complete: Option<Instant>,
+    all_up_since: Option<Instant>,
     not_before: Instant,
     last_sent: Instant,
     tidy_at: Instant,
@@ -87,11 +87,11 @@ struct ReplicatorState {
 struct ReplicationStream {
     node: NodeId,
     /// The last position that the replica holder confirmed.
-    mark: ReplicaVersion,
+    confirmed_version: ReplicaVersion,
     /// The existing rows that the new replica still needs; `None` once all are sent.
-    rest: Option<ReplicaBackfillCursor>,
+    backfill: Option<ReplicaBackfillCursor>,
     /// The batch in flight, which must be resent unchanged.
-    sent: Option<InFlightReplicationBatch>,
+    in_flight: Option<InFlightReplicationBatch>,
 }
 
 /// A cursor over the existing CDR rows that still have to be sent to a new replica.
@@ -102,11 +102,11 @@ pub(crate) struct ReplicaBackfillCursor {
 }
 
 struct InFlightReplicationBatch {
-    mark: ReplicaVersion,
+    version: ReplicaVersion,
     bytes: Bytes,
     /// The number of log entries in the batch.
     entries: usize,
-    rest: Option<ReplicaBackfillCursor>,
+    backfill: Option<ReplicaBackfillCursor>,
     /// More changes were pending than fitted in the batch.
     is_cut: bool,
 }
@@ -139,9 +139,9 @@ impl Actor for Replicator {
             records,
             cluster,
             term: 0,
-            way: None,
-            former: None,
-            complete: None,
+            stream: None,
+            former_holders: None,
+            all_up_since: None,
             not_before,
             last_sent,
             tidy_at,
@@ -154,7 +154,7 @@ impl Actor for Replicator {
         _: ReplicatorTick,
         state: &mut ReplicatorState,
     ) -> Result<(), ActorProcessingErr> {
-        state.look().await;
+        state.follow_cluster().await;
         state.await_changes().await;
         tokio::time::sleep(supervise::until_tick(REPLICATION_BATCH_DELAY)).await;
         let _ = myself.send_message(ReplicatorTick);
@@ -170,7 +170,7 @@ impl Actor for Replicator {
     ) -> Result<(), ActorProcessingErr> {
         let deadline = supervise::now().mono + REPLICATION_SHUTDOWN_TIMEOUT;
         state.not_before = Instant::ORIGIN;
-        while supervise::now().mono < deadline && state.send().await != ReplicationBatchOutcome::Nothing {}
+        while supervise::now().mono < deadline && state.send_batch().await != ReplicationBatchOutcome::Nothing {}
         Ok(())
     }
 }
@@ -182,144 +182,164 @@ impl ReplicatorState {
 
     /// Rests while there is nothing to send.
     async fn await_changes(&self) {
-        let is_idle = self.outbox().state().lag.is_complete() || self.cluster.replicated().members().len() == 1;
-        let heartbeat = self.way.as_ref().map_or(REPLICA_HEARTBEAT_INTERVAL, |_| {
+        let is_idle = self.outbox().lock_state().backlog.is_replica_up_to_date()
+            || self.cluster.replicated_state().members().len() == 1;
+        let heartbeat = self.stream.as_ref().map_or(REPLICA_HEARTBEAT_INTERVAL, |_| {
             (self.last_sent + REPLICA_HEARTBEAT_INTERVAL).since(supervise::now().mono + REPLICATION_BATCH_DELAY)
         });
         if is_idle {
             let pause = heartbeat.min(supervise::until_tick(REPLICATION_IDLE_CHECK_INTERVAL));
-            let _ = tokio::time::timeout(pause, self.outbox().written.replication.notified()).await;
+            let _ = tokio::time::timeout(pause, self.outbox().write_signals.replication.notified()).await;
         }
     }
 
-    async fn look(&mut self) {
-        let (me, incarnation, replicated) = (self.cluster.me(), self.cluster.incarnation(), self.cluster.replicated());
+    async fn follow_cluster(&mut self) {
+        let me = self.cluster.own_node_id();
+        let incarnation = self.cluster.incarnation();
+        let replicated = self.cluster.replicated_state();
         if incarnation == 0 || replicated.id.is_empty() {
             return;
         }
-        let settled = self.outbox().state().settle_in(&replicated.id, me, incarnation);
+        let settled = self.outbox().lock_state().record_owner(&replicated.id, me, incarnation);
         if let Err(error) = settled {
             return tracing::error!(%error, "cdr: failed to write this node's cluster identity to the CDR log; CDRs are not replicated until this succeeds");
         }
         if has_caught_up(&*self.cluster) {
-            replica_restore::follow(self.outbox(), &*self.cluster, booked_of(&*self.cluster, me)).await;
+            replica_restore::ask_remaining_nodes(self.outbox(), &*self.cluster, posted_rows_of(&*self.cluster, me))
+                .await;
         }
-        self.choose();
+        self.choose_holder();
         for _ in 0..REPLICATION_BATCHES_PER_ROUND {
-            if self.send().await != ReplicationBatchOutcome::Cut {
+            if self.send_batch().await != ReplicationBatchOutcome::Cut {
                 break;
             }
         }
-        self.tidy().await;
-        removed_nodes::follow(&self.records, &self.cluster);
-        metrics::gauge!("tandem_cdr_kept").set(count(self.outbox().state().kept.len()));
+        self.drop_outdated_replica().await;
+        removed_nodes::follow_removed_nodes(&self.records, &self.cluster);
+        metrics::gauge!("tandem_cdr_kept").set(to_gauge_value(self.outbox().lock_state().replicas.len()));
     }
 
     /// Selects the node that holds the CDR replica, and starts a new replica if that node has changed.
-    fn choose(&mut self) {
-        let (me, replicated) = (self.cluster.me(), self.cluster.replicated());
+    fn choose_holder(&mut self) {
+        let me = self.cluster.own_node_id();
+        let replicated = self.cluster.replicated_state();
         if replicated.was_removed(me) {
-            self.outbox().state().is_disowned = true;
+            self.outbox().lock_state().is_disowned = true;
         }
-        let others = others(&replicated, me);
-        self.former.get_or_insert_with(|| others.clone());
-        let peers = self.cluster.peers();
+        let others = possible_holders(&replicated, me);
+        self.former_holders.get_or_insert_with(|| others.clone());
+        let peers = self.cluster.reachable_peers();
         let up: BTreeSet<NodeId> = peers.iter().map(|peer| peer.id).filter(|node| others.contains(node)).collect();
-        let present = self.way.as_ref().map(|way| way.node);
+        let present = self.stream.as_ref().map(|stream| stream.node);
         let now = supervise::now().mono;
-        self.complete = (up == others).then(|| self.complete.unwrap_or(now));
-        let is_at_rest = self.complete.is_some_and(|since| now.since(since) >= REPLICA_REBALANCE_DELAY);
-        let chosen = holder(&replicated, me, &up, present.filter(|_| !is_at_rest));
+        self.all_up_since = (up == others).then(|| self.all_up_since.unwrap_or(now));
+        let is_at_rest = self.all_up_since.is_some_and(|since| now.since(since) >= REPLICA_REBALANCE_DELAY);
+        let preferred = if is_at_rest { None } else { present };
+        let chosen = pick_holder(&replicated, me, &up, preferred);
         let share = MAX_SINK_BACKLOG_ROWS / others.len().max(1) as u64;
         let is_older = peers.iter().any(|peer| Some(peer.id) == chosen && peer.protocol < EXPORTED_MARK_MIN_PROTOCOL);
         let limit = if is_older { 0 } else { share };
         let is_outdated = {
-            let mut state = self.outbox().state();
-            let first = state.first_replicated(state.passed_by_files());
+            let mut state = self.outbox().lock_state();
+            let first = state.first_row_needed_in_replica(state.first_unexported_file_row());
             state.sink_backlog_limit = limit;
-            state.lag.is_torn() || state.first_replicated(state.passed_by_files()) != first
+            state.backlog.needs_rebuild()
+                || state.first_row_needed_in_replica(state.first_unexported_file_row()) != first
         };
         if chosen != present || is_outdated {
-            self.begin(chosen, !others.is_empty());
+            self.begin_replica(chosen, !others.is_empty());
         }
     }
 
-    fn begin(&mut self, holder: Option<NodeId>, has_others: bool) {
-        let former = self.way.take().map(|way| way.node).filter(|node| Some(*node) != holder);
-        if let Some(known) = &mut self.former {
+    fn begin_replica(&mut self, holder: Option<NodeId>, has_others: bool) {
+        let former = self.stream.take().map(|stream| stream.node).filter(|node| Some(*node) != holder);
+        if let Some(known) = &mut self.former_holders {
             known.extend(former);
         }
-        let Some(node) = holder else { return self.outbox().state().lag.stop(has_others) };
+        let Some(node) = holder else { return self.outbox().lock_state().backlog.note_no_holder(has_others) };
         self.term += 1;
-        let mark =
+        let confirmed_version =
             ReplicaVersion { incarnation: self.cluster.incarnation(), term: self.term, number: 0, is_whole: false };
-        let rest = Some(self.outbox().begin_copy());
-        self.way = Some(ReplicationStream { node, mark, rest, sent: None });
+        let backfill = Some(self.outbox().begin_replica());
+        self.stream = Some(ReplicationStream { node, confirmed_version, backfill, in_flight: None });
     }
 
     /// Sends one batch and waits for confirmation.
-    async fn send(&mut self) -> ReplicationBatchOutcome {
+    async fn send_batch(&mut self) -> ReplicationBatchOutcome {
         let now = supervise::now().mono;
         if now < self.not_before {
             return ReplicationBatchOutcome::Nothing;
         }
         // Do not overwrite the holder's replica of an earlier incarnation before querying it: it may be the only copy.
-        let is_asked = |way: &mut ReplicationStream| self.records.outbox.has_asked(way.node);
-        let Some(mut way) = self.way.take_if(is_asked) else { return ReplicationBatchOutcome::Nothing };
-        if way.sent.is_none() {
-            match self.part(&way, now).await {
-                Ok(part) => way.sent = part,
+        let is_asked = |stream: &mut ReplicationStream| self.records.outbox.has_asked(stream.node);
+        let Some(mut stream) = self.stream.take_if(is_asked) else { return ReplicationBatchOutcome::Nothing };
+        if stream.in_flight.is_none() {
+            match self.build_next_batch(&stream, now).await {
+                Ok(part) => stream.in_flight = part,
                 Err(error) => {
                     tracing::error!(%error, "cdr: failed to read CDRs for replication");
                     self.not_before = now + REPLICA_RETRY_INTERVAL;
                 }
             }
         }
-        let Some(sent) = &way.sent else {
-            self.way = Some(way);
+        let Some(sent) = &stream.in_flight else {
+            self.stream = Some(stream);
             return ReplicationBatchOutcome::Nothing;
         };
-        let bytes = wire::readable(&sent.bytes, self.cluster.encoding(way.node));
-        let answer = self.cluster.ask(way.node, bytes, REPLICA_RESPONSE_TIMEOUT).await;
+        let bytes = wire::reencode_for(&sent.bytes, self.cluster.body_encoding_for(stream.node));
+        let answer = self.cluster.ask_node(stream.node, bytes, REPLICA_RESPONSE_TIMEOUT).await;
         let kept = answer.as_deref().and_then(wire::decode::<Option<ReplicaVersion>>);
         self.last_sent = now;
-        self.heard(way, kept)
+        self.on_batch_response(stream, kept)
     }
 
     /// Handles the response of the node that holds the CDR replica to a batch.
-    fn heard(&mut self, mut way: ReplicationStream, kept: Option<Option<ReplicaVersion>>) -> ReplicationBatchOutcome {
-        let is_kept = way.sent.as_ref().is_some_and(|sent| kept.flatten().is_some_and(|kept| kept.has(sent.mark)));
-        if let Some(sent) = way.sent.take_if(|_| is_kept) {
-            let mut state = self.records.outbox.state();
-            state.lag.confirm(sent.entries);
-            if sent.mark.is_whole && !way.mark.is_whole {
-                state.lag.follow();
+    fn on_batch_response(
+        &mut self,
+        mut stream: ReplicationStream,
+        kept: Option<Option<ReplicaVersion>>,
+    ) -> ReplicationBatchOutcome {
+        let is_kept = stream
+            .in_flight
+            .as_ref()
+            .is_some_and(|sent| kept.flatten().is_some_and(|kept| kept.contains_batch(sent.version)));
+        if let Some(sent) = stream.in_flight.take_if(|_| is_kept) {
+            let mut state = self.records.outbox.lock_state();
+            state.backlog.drop_confirmed(sent.entries);
+            if sent.version.is_whole && !stream.confirmed_version.is_whole {
+                state.backlog.mark_transfer_complete();
             }
             drop(state);
-            (way.mark, way.rest) = (sent.mark, sent.rest);
-            self.way = Some(way);
+            stream.confirmed_version = sent.version;
+            stream.backfill = sent.backfill;
+            self.stream = Some(stream);
             return if sent.is_cut { ReplicationBatchOutcome::Cut } else { ReplicationBatchOutcome::Done };
         }
         self.not_before = supervise::now().mono + REPLICA_RETRY_INTERVAL;
         match kept {
             // The holder lost the replica or rejected the batch, so start over.
-            Some(_) => self.begin(Some(way.node), true),
-            None => self.way = Some(way),
+            Some(_) => self.begin_replica(Some(stream.node), true),
+            None => self.stream = Some(stream),
         }
         ReplicationBatchOutcome::Nothing
     }
 
     /// Builds the next batch of CDR changes; `None` if the replica is up to date and no heartbeat is due.
-    async fn part(&self, way: &ReplicationStream, now: Instant) -> Result<Option<InFlightReplicationBatch>, Error> {
-        let (mut changes, entries, rest, is_cut) = match way.rest.clone() {
-            Some(rest) => {
-                let rows = apart(Arc::clone(self.outbox()), move |outbox| outbox.rows_from(rest)).await;
-                let (changes, next) = rows.map_err(failed)??;
+    async fn build_next_batch(
+        &self,
+        stream: &ReplicationStream,
+        now: Instant,
+    ) -> Result<Option<InFlightReplicationBatch>, Error> {
+        let (mut changes, entries, backfill, is_cut) = match stream.backfill.clone() {
+            Some(backfill) => {
+                let rows = run_blocking(Arc::clone(self.outbox()), move |outbox| outbox.rows_from(backfill)).await;
+                let (changes, next) = rows.map_err(storage_error)??;
                 // Changes made during the initial transfer follow its last row.
                 (changes, 0, next, true)
             }
             None => {
-                let (changes, entries, is_cut) = self.outbox().state().lag.batch(MAX_REPLICATION_BATCH_BYTES);
+                let (changes, entries, is_cut) =
+                    self.outbox().lock_state().backlog.oldest_batch(MAX_REPLICATION_BATCH_BYTES);
                 (changes, entries, None, is_cut)
             }
         };
@@ -328,32 +348,48 @@ impl ReplicatorState {
         }
         if self
             .cluster
-            .replicated()
-            .member(way.node)
+            .replicated_state()
+            .member(stream.node)
             .is_none_or(|holder| holder.protocol < UNMIRRORED_FILES_MIN_PROTOCOL)
         {
-            changes.retain(|change| !change.is_of_file());
+            changes.retain(|change| !change.changes_unmirrored_file());
         }
-        let mark = ReplicaVersion { number: way.mark.number + 1, is_whole: rest.is_none(), ..way.mark };
-        let alive = self.outbox().steady().0;
-        let part = ReplicationBatch { mark, alive, rows: self.outbox().state().size(), changes };
-        let bytes = InterNodeMessage::Part(part).encode(self.cluster.encoding(way.node));
-        Ok(Some(InFlightReplicationBatch { mark, bytes, entries, rest, is_cut }))
+        let version = ReplicaVersion {
+            number: stream.confirmed_version.number + 1,
+            is_whole: backfill.is_none(),
+            ..stream.confirmed_version
+        };
+        let alive = self.outbox().steady_wall_time().0;
+        let part =
+            ReplicationBatch { mark: version, alive, rows: self.outbox().lock_state().replicated_row_count(), changes };
+        let bytes = InterNodeMessage::Part(part).encode(self.cluster.body_encoding_for(stream.node));
+        Ok(Some(InFlightReplicationBatch { version, bytes, entries, backfill, is_cut }))
     }
 
     /// Once the new replica is complete, asks one possible former holder to drop its outdated replica.
-    async fn tidy(&mut self) {
+    async fn drop_outdated_replica(&mut self) {
         let now = supervise::now().mono;
-        let Some(way) = self.way.as_ref().filter(|way| way.mark.is_whole && now >= self.tidy_at) else { return };
-        let (holder, mark) = (way.node, ReplicaVersion { term: way.mark.term.saturating_sub(1), ..way.mark });
-        let (replicated, former) = (self.cluster.replicated(), self.former.get_or_insert_default());
+        let Some(stream) =
+            self.stream.as_ref().filter(|stream| stream.confirmed_version.is_whole && now >= self.tidy_at)
+        else {
+            return;
+        };
+        let holder = stream.node;
+        let mark = ReplicaVersion { term: stream.confirmed_version.term.saturating_sub(1), ..stream.confirmed_version };
+        let replicated = self.cluster.replicated_state();
+        let former = self.former_holders.get_or_insert_default();
         former.retain(|node| *node != holder && replicated.member(*node).is_some());
-        let (peers, outbox) = (self.cluster.peers(), &self.records.outbox);
+        let peers = self.cluster.reachable_peers();
+        let outbox = &self.records.outbox;
         let may = |node: &NodeId| peers.iter().any(|peer| peer.id == *node) && outbox.has_asked(*node);
         let Some(node) = former.iter().copied().find(may) else { return };
         if self
             .cluster
-            .ask(node, InterNodeMessage::LetGo(mark).encode(self.cluster.encoding(node)), REPLICA_RESPONSE_TIMEOUT)
+            .ask_node(
+                node,
+                InterNodeMessage::LetGo(mark).encode(self.cluster.body_encoding_for(node)),
+                REPLICA_RESPONSE_TIMEOUT,
+            )
             .await
             .is_some()
         {
@@ -365,7 +401,7 @@ impl ReplicatorState {
 }
 
 /// The nodes that may hold the replica. Witnesses store nothing, and draining nodes are about to leave.
-fn others(replicated: &Replicated, me: NodeId) -> BTreeSet<NodeId> {
+fn possible_holders(replicated: &Replicated, me: NodeId) -> BTreeSet<NodeId> {
     let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
     others.filter(|member| member.liveness != Liveness::Draining).map(|member| member.id).collect()
 }
@@ -373,7 +409,7 @@ fn others(replicated: &Replicated, me: NodeId) -> BTreeSet<NodeId> {
 /// Picks the node that holds this node's CDR replica, among those that are up. It prefers a node in another site, then
 /// the current holder, then the next node by ID, which spreads the replicas evenly. With three or more sites, no two
 /// nodes hold each other's replicas, so when two nodes are lost, the CDRs of at least one survive.
-fn holder(replicated: &Replicated, me: NodeId, up: &BTreeSet<NodeId>, present: Option<NodeId>) -> Option<NodeId> {
+fn pick_holder(replicated: &Replicated, me: NodeId, up: &BTreeSet<NodeId>, present: Option<NodeId>) -> Option<NodeId> {
     let site = |node: NodeId| replicated.member(node).map(|member| &member.site);
     let elsewhere: BTreeSet<NodeId> = up.iter().copied().filter(|node| site(*node) != site(me)).collect();
     let fit = if elsewhere.is_empty() { up } else { &elsewhere };
@@ -383,12 +419,12 @@ fn holder(replicated: &Replicated, me: NodeId, up: &BTreeSet<NodeId>, present: O
 
 impl Outbox {
     /// Starts a new replica: the current rows, followed by all later changes.
-    pub(crate) fn begin_copy(&self) -> ReplicaBackfillCursor {
-        let mut state = self.state();
-        state.begin_copy();
+    pub(crate) fn begin_replica(&self) -> ReplicaBackfillCursor {
+        let mut state = self.lock_state();
+        state.begin_replica();
         ReplicaBackfillCursor {
             from: ROW_KEY_RANGE_START.to_vec(),
-            finished: ReaderCursor::at(state.first_replicated(state.passed_by_files())),
+            finished: ReaderCursor::starting_at(state.first_row_needed_in_replica(state.first_unexported_file_row())),
         }
     }
 
@@ -398,7 +434,9 @@ impl Outbox {
         &self,
         mut rest: ReplicaBackfillCursor,
     ) -> Result<(Vec<KeyValueOp>, Option<ReplicaBackfillCursor>), Error> {
-        let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let mut next = None;
         let mut take = |key: &[u8], value: &[u8]| {
             let fits = bytes < MAX_REPLICATION_BATCH_BYTES;
             if fits {
@@ -410,18 +448,18 @@ impl Outbox {
             fits
         };
         let has_more = {
-            let state = self.state();
-            let open = state.log.from(&rest.from).take_while(|(key, _)| key.starts_with(b"o"));
+            let state = self.lock_state();
+            let open = state.log.entries_from(&rest.from).take_while(|(key, _)| key.starts_with(b"o"));
             open.map(|(key, value)| take(key, value)).any(|fits| !fits)
         };
         if !has_more {
-            self.read(&mut rest.finished, u64::MAX, |row| take(&row_key(row.number), &row.bytes))?;
+            self.read_finished_rows(&mut rest.finished, u64::MAX, |row| take(&row_key(row.number), &row.bytes))?;
         }
         if next.is_none() {
-            let state = self.state();
-            let files = state.log.from(&file_key(0)).take_while(|(key, _)| file_number(key).is_some());
+            let state = self.lock_state();
+            let files = state.log.entries_from(&file_key(0)).take_while(|(key, _)| file_number(key).is_some());
             rows.extend(files.take(MAX_UNMIRRORED_FILES).map(|(key, value)| KeyValueOp::Put(key.into(), value.into())));
-            rows.extend(state.exported_mark(state.passed_by_files()));
+            rows.extend(state.exported_mark(state.first_unexported_file_row()));
         }
         let end = next.clone().unwrap_or_else(|| ROW_KEY_RANGE_END.to_vec());
         let changes = std::iter::once(KeyValueOp::DeleteRange(rest.from, end)).chain(rows).collect();
@@ -468,8 +506,9 @@ mod tests {
             &["fra", "lon", "fra", "ams", "lon"],
             &["fra", "fra", "fra", "lon", "ams"],
         ] {
-            let (cluster, all) = (cluster(sites), (1..=sites.len() as u64).collect::<BTreeSet<NodeId>>());
-            let of = |me: NodeId| holder(&cluster, me, &others(&cluster, me), None).expect("somebody");
+            let cluster = cluster(sites);
+            let all = (1..=sites.len() as u64).collect::<BTreeSet<NodeId>>();
+            let of = |me: NodeId| pick_holder(&cluster, me, &possible_holders(&cluster, me), None).expect("somebody");
             assert!(all.iter().all(|me| of(of(*me)) != *me), "{sites:?}");
         }
     }
@@ -478,13 +517,13 @@ mod tests {
     fn the_holder_is_in_another_site_and_stays_while_it_is_up() {
         let cluster = cluster(&["fra", "fra", "lon", "lon", "ams"]);
         let all = BTreeSet::from([2, 3, 4, 5]);
-        assert_eq!(holder(&cluster, 1, &all, None), Some(3));
-        assert_eq!(holder(&cluster, 1, &all, Some(5)), Some(5), "it has the copy");
-        assert_eq!(holder(&cluster, 1, &all, Some(2)), Some(3), "another site is there again");
-        assert_eq!(holder(&cluster, 1, &BTreeSet::from([2, 5]), Some(3)), Some(5));
-        assert_eq!(holder(&cluster, 1, &BTreeSet::from([2]), Some(3)), Some(2), "better than nobody");
-        assert_eq!(holder(&cluster, 1, &BTreeSet::new(), Some(3)), None);
-        let holders = (1..=5).map(|me| holder(&cluster, me, &(1..=5).filter(|node| *node != me).collect(), None));
+        assert_eq!(pick_holder(&cluster, 1, &all, None), Some(3));
+        assert_eq!(pick_holder(&cluster, 1, &all, Some(5)), Some(5), "it has the copy");
+        assert_eq!(pick_holder(&cluster, 1, &all, Some(2)), Some(3), "another site is there again");
+        assert_eq!(pick_holder(&cluster, 1, &BTreeSet::from([2, 5]), Some(3)), Some(5));
+        assert_eq!(pick_holder(&cluster, 1, &BTreeSet::from([2]), Some(3)), Some(2), "better than nobody");
+        assert_eq!(pick_holder(&cluster, 1, &BTreeSet::new(), Some(3)), None);
+        let holders = (1..=5).map(|me| pick_holder(&cluster, me, &(1..=5).filter(|node| *node != me).collect(), None));
         assert_eq!(holders.map(Option::unwrap_or_default).collect::<Vec<_>>(), [3, 3, 5, 5, 1]);
     }
 }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 /// The calculator of a row's customer charges, vendor costs and bundle usage under these tables.
 #[must_use]
-pub fn scale(tables: Tables) -> ChargeFn {
+pub fn charge_calculator(tables: Tables) -> ChargeFn {
     let mut calendars = BTreeMap::<Name, Calendar>::new();
     Box::new(move |row: &CdrRow, post, usage| {
         let mut day_of = |account: &Name| {
@@ -25,7 +25,8 @@ pub fn scale(tables: Tables) -> ChargeFn {
             let row = Cdr::from_values(&row.extension.columns);
             for charge in row.charges().filter(|charge| !charge.account.is_empty() && charge.amount.0 != 0) {
                 let account = Name::from(charge.account.as_str());
-                let (day, amount) = (day_of(&account), posted_amount(&tables, &row, &charge));
+                let day = day_of(&account);
+                let amount = posted_amount(&tables, &row, &charge);
                 post(if charge.pays() { account.clone() } else { vendor::book_name(&account) }, day, amount);
                 if let Some((bundle, minutes)) =
                     tables.accounts().get(&account).and_then(|it| bundle_of(it, &row, &charge))
@@ -41,23 +42,25 @@ pub fn scale(tables: Tables) -> ChargeFn {
                 }
             }
         }
-        let Some(deal) = row.deal.as_deref() else { return };
-        let (started, duration_ms) = (row.started, row.duration_ms);
-        for (payer, amount) in ledger::costs(&tables, deal, duration_ms, started) {
+        let Some(rating) = row.deal.as_deref() else { return };
+        let started = row.started;
+        let duration_ms = row.duration_ms;
+        for (payer, amount) in ledger::costs(&tables, rating, duration_ms, started) {
             post(payer.clone(), day_of(payer), amount);
         }
-        for (account, amount) in vendor::costs(&tables, deal, &row.egress_account, duration_ms, started) {
+        for (account, amount) in vendor::costs(&tables, rating, &row.egress_account, duration_ms, started) {
             post(vendor::book_name(account), day_of(account), amount);
         }
         let destination = row.extension.destination.and_then(|destination| destination.number());
-        usage.add(&tables, RatedCall { deal, destination, started, duration_ms }, day_of);
+        usage.add(&tables, RatedCall { deal: rating, destination, started, duration_ms }, day_of);
     })
 }
 
 /// A charge in its account's currency. Releases that wrote no terms converted it by the tables.
 #[must_use]
 pub fn posted_amount(tables: &Tables, row: &Cdr, charge: &Charge) -> Money {
-    let rate = tables.accounts().get(charge.account.as_str()).filter(|_| charge.terms.is_none()).and_then(|account| {
+    let account = if charge.terms.is_none() { tables.accounts().get(charge.account.as_str()) } else { None };
+    let rate = account.and_then(|account| {
         rating::exchange::rate(tables, charge.currency.parse().ok()?, account.currency, row.time(Column::Started)?)
     });
     rate.map_or(Money(charge.posted().0.0), |rate| ledger::converted(charge.amount.to_decimal(), rate))

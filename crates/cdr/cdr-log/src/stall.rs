@@ -1,8 +1,8 @@
 //! Detects a disk that does not store CDRs in time. The node then admits no calls until a sync is timely again.
 
-use crate::apart;
 use crate::error::Error;
 use crate::outbox::Outbox;
+use crate::run_blocking;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +16,7 @@ const SYNC_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs the group sync, and marks the disk as stalled from when it is overdue.
 pub(crate) async fn sync_and_watch(outbox: Arc<Outbox>) -> Result<Result<(), Error>, JoinError> {
-    let mut sync = pin!(apart(Arc::clone(&outbox), Outbox::tick));
+    let mut sync = pin!(run_blocking(Arc::clone(&outbox), Outbox::run_group_sync));
     let mut waited = Duration::ZERO;
     while waited < MAX_SYNC_TIME {
         if let Ok(synced) = tokio::time::timeout(SYNC_CHECK_INTERVAL, &mut sync).await {

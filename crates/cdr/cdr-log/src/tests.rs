@@ -25,8 +25,16 @@ use std::sync::atomic::Ordering;
 const T0: u64 = 1_767_225_600_000;
 
 fn options(dir: &Path) -> Options {
-    let (node, site) = ("fra-1".to_owned(), "fra".to_owned());
-    Options { data_dir: dir.to_owned(), node, site, alone: true, file_every: Duration::from_millis(100), memory: None }
+    let node = "fra-1".to_owned();
+    let site = "fra".to_owned();
+    Options {
+        data_dir: dir.to_owned(),
+        node,
+        site,
+        is_standalone: true,
+        file_every: Duration::from_millis(100),
+        memory: None,
+    }
 }
 
 fn row(call: u64, attempt: u32) -> CdrRow {
@@ -68,16 +76,16 @@ fn row(call: u64, attempt: u32) -> CdrRow {
 }
 
 fn close_orphans(outbox: &Outbox) -> usize {
-    outbox.state().find_orphans().expect("reads");
+    outbox.lock_state().find_orphans().expect("reads");
     outbox.close_orphans().expect("reads")
 }
 
 fn has_taken(outbox: &Outbox, call: CallId) -> bool {
-    outbox.state().has_taken(call)
+    outbox.lock_state().has_taken_over(call)
 }
 
 fn has_retaken(outbox: &Outbox, call: CallId) -> bool {
-    outbox.state().retaken.has(call)
+    outbox.lock_state().taken_over_calls.has_call(call)
 }
 
 fn failed_attempt(call: u64, attempt: u32) -> CdrRow {
@@ -85,7 +93,8 @@ fn failed_attempt(call: u64, attempt: u32) -> CdrRow {
 }
 
 fn all(dir: &Path) -> Vec<read::RowByColumnName> {
-    read::rows(&dir.join("cdr"), &read::Filter { limit: 1_000_000, ..read::Filter::default() }).expect("readable")
+    read::read_newest_rows(&dir.join("cdr"), &read::Filter { limit: 1_000_000, ..read::Filter::default() })
+        .expect("readable")
 }
 
 fn files(dir: &Path) -> Vec<String> {
@@ -98,8 +107,8 @@ fn columns_are_the_documented_ones_and_text_is_quoted() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let nasty = "+44,20 \"7\"\r\nid,final";
-    outbox.put_closed(&CdrRow { caller_in: nasty.into(), reason: "=1+1".into(), ..row(1, 1) }).expect("kept");
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.put_closed_row(&CdrRow { caller_in: nasty.into(), reason: "=1+1".into(), ..row(1, 1) }).expect("kept");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let text = std::fs::read_to_string(dir.path().join("cdr").join(files(dir.path()).remove(0))).expect("a file");
     let documented = "id,call_id,attempt,final,node,site,epoch,started,ringing,answered,ended,duration_ms,billed_seconds,\
         ingress_trunk,egress_trunk,ingress_account,egress_account,caller_in,called_in,caller_out,called_out,lrn,prefix,\
@@ -139,15 +148,15 @@ fn listings_are_filtered_bounded_and_in_order() {
     for call in 0..6 {
         let trunk = if call % 2 == 0 { "alpha" } else { "beta" };
         let ended = Wall(T0 + call * 1_000);
-        let answered = Some(Wall(T0)).filter(|_| call != 4);
+        let answered = if call == 4 { None } else { Some(Wall(T0)) };
         let caller_in = format!("+4420712300{call:02}").into();
         outbox
-            .put_closed(&CdrRow { egress_trunk: trunk.into(), ended, answered, caller_in, ..row(call, 1) })
+            .put_closed_row(&CdrRow { egress_trunk: trunk.into(), ended, answered, caller_in, ..row(call, 1) })
             .expect("kept");
-        outbox.export(ExportThrottle::unthrottled()).expect("exports");
+        outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     }
     let list = |filter: read::Filter| {
-        let rows = read::rows(&dir.path().join("cdr"), &filter).expect("readable");
+        let rows = read::read_newest_rows(&dir.path().join("cdr"), &filter).expect("readable");
         rows.iter().map(|row| row["call_id"].chars().last().expect("an id")).collect::<String>()
     };
     let all = read::Filter { limit: 100, ..read::Filter::default() };
@@ -176,16 +185,18 @@ fn a_reader_with_a_cursor_reads_each_row_once_in_write_order() {
     let folder = dir.path().join("cdr");
     let budget = read::PageBudget { bytes: 5_000, ..read::PageBudget::UNLIMITED };
     let filter = read::Filter { limit: 7, ..read::Filter::default() };
-    let (mut place, mut read, mut written) = (read::FileCursor::default(), Vec::new(), 0);
+    let mut place = read::FileCursor::default();
+    let mut read = Vec::new();
+    let mut written = 0;
     for round in 0..6 {
         for _ in 0..round * 5 {
             // The later it is written, the earlier it has ended.
-            outbox.put_closed(&CdrRow { ended: Wall(T0 - written * 1_000), ..row(written, 1) }).expect("kept");
+            outbox.put_closed_row(&CdrRow { ended: Wall(T0 - written * 1_000), ..row(written, 1) }).expect("kept");
             written += 1;
         }
-        outbox.export(ExportThrottle::unthrottled()).expect("exports");
+        outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
         loop {
-            let part = read::after(&folder, &place, &filter, budget).expect("readable");
+            let part = read::read_page_after(&folder, &place, &filter, budget).expect("readable");
             assert!(part.rows.len() <= 7 && part.rows.last().is_none_or(|(_, place)| *place == part.end));
             read.extend(part.rows.into_iter().map(|(row, _)| row["call_id"].clone()));
             // As it stands in a question and an answer.
@@ -197,7 +208,7 @@ fn a_reader_with_a_cursor_reads_each_row_once_in_write_order() {
     }
     assert_eq!(read, (0..written).map(|call| format!("7.1.{call:x}")).collect::<Vec<_>>());
     let since = read::FileCursor::since("2100-01-01T00:00:00.000Z");
-    assert!(read::after(&folder, &since, &filter, budget).expect("readable").rows.is_empty());
+    assert!(read::read_page_after(&folder, &since, &filter, budget).expect("readable").rows.is_empty());
     assert!(["", "x", "a.1", "20260101T000000Z-1.x"].iter().all(|text| text.parse::<read::FileCursor>().is_err()));
 }
 
@@ -209,8 +220,8 @@ fn files_sort_in_write_order_regardless_of_the_clock() {
     std::fs::write(dir.path().join("cdr/fra-1-29990101T000000Z-000000000900.csv"), "id\n").expect("written");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for call in 0..2 {
-        outbox.put_closed(&row(call, 1)).expect("kept");
-        outbox.export(ExportThrottle::unthrottled()).expect("exports");
+        outbox.put_closed_row(&row(call, 1)).expect("kept");
+        outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     }
     let mut names = files(dir.path());
     names.sort_unstable();
@@ -226,15 +237,16 @@ fn a_search_that_runs_out_of_time_makes_progress_and_reports_how_far_it_got() {
             .expect("written");
     }
     let filter = read::Filter { number: Some("020 7946 0001".into()), limit: 9, ..read::Filter::default() };
-    let (hurried, mut end) = (read::PageBudget { bytes: 1, time: Duration::ZERO }, read::FileCursor::default());
+    let hurried = read::PageBudget { bytes: 1, time: Duration::ZERO };
+    let mut end = read::FileCursor::default();
     let pages = [(); 4].map(|()| {
-        let part = read::after(dir.path(), &end, &filter, hurried).expect("readable");
+        let part = read::read_page_after(dir.path(), &end, &filter, hurried).expect("readable");
         end = part.end;
         (part.rows.len(), part.more)
     });
     assert_eq!(pages, [(0, true), (1, true), (0, true), (0, false)]);
     for (budget, rows, since) in [(read::PageBudget::UNLIMITED, 1, None), (hurried, 0, Some("2026-01-01T00:00:02Z"))] {
-        let part = read::newest(dir.path(), &filter, budget).expect("readable");
+        let part = read::read_newest_page(dir.path(), &filter, budget).expect("readable");
         assert_eq!((part.rows.len(), &part.end, part.searched_since.as_deref()), (rows, &end, since));
     }
 }

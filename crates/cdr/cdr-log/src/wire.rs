@@ -3,7 +3,7 @@
 mod protobuf;
 
 use super::op::KeyValueOp;
-use super::{Handle, apart};
+use super::{Handle, run_blocking};
 use crate::cluster::ClusterAccess;
 use crate::finished_row::OriginNode;
 use bytes::Bytes;
@@ -69,27 +69,27 @@ pub(crate) struct ReplicaVersion {
 
 impl ReplicaVersion {
     /// A sort key that orders the replicas of one node by when they were started; later is higher.
-    pub(crate) const fn age(self) -> (u64, u64) {
+    pub(crate) const fn start_order(self) -> (u64, u64) {
         (self.incarnation, self.term)
     }
 
     /// Ranks the replicas of a removed node; the latest complete one is highest.
-    pub(crate) const fn worth(self) -> (bool, u64, u64) {
+    pub(crate) const fn takeover_rank(self) -> (bool, u64, u64) {
         (self.is_whole, self.incarnation, self.term)
     }
 
     /// Whether this batch directly follows `known`, or starts a newer replica.
-    pub(crate) fn follows(self, known: Option<Self>) -> bool {
+    pub(crate) fn directly_follows(self, known: Option<Self>) -> bool {
         match known {
-            Some(known) if known.age() == self.age() => self.number == known.number + 1,
-            Some(known) => self.number == 1 && self.age() > known.age(),
+            Some(known) if known.start_order() == self.start_order() => self.number == known.number + 1,
+            Some(known) => self.number == 1 && self.start_order() > known.start_order(),
             None => self.number == 1,
         }
     }
 
     /// Whether a replica at position `self` already contains the batch `part`.
-    pub(crate) fn has(self, part: Self) -> bool {
-        self.age() == part.age() && self.number >= part.number
+    pub(crate) fn contains_batch(self, part: Self) -> bool {
+        self.start_order() == part.start_order() && self.number >= part.number
     }
 }
 
@@ -130,7 +130,7 @@ fn encode(value: impl WireFormat, encoding: BodyEncoding) -> Bytes {
 
 /// An encoded message in the encoding that its recipient reads now. A batch is repeated until it is answered, and the
 /// recipient may be downgraded meanwhile.
-pub(super) fn readable(message: &Bytes, encoding: BodyEncoding) -> Bytes {
+pub(super) fn reencode_for(message: &Bytes, encoding: BodyEncoding) -> Bytes {
     if BodyEncoding::of(message) == encoding {
         return message.clone();
     }
@@ -154,7 +154,7 @@ impl InterNodeMessage {
 impl Handle {
     /// Handles a message from another node; returns `false` if it cannot be decoded. Each message is answered at most
     /// once, and is resent if unanswered.
-    pub fn receive(
+    pub fn receive_message(
         &self,
         cluster: &dyn ClusterAccess,
         from: NodeId,
@@ -165,12 +165,12 @@ impl Handle {
         let encoding = BodyEncoding::of(bytes);
         match message {
             InterNodeMessage::Part(part) => {
-                self.receive_part(cluster, from, part, move |mark| reply(encode(mark, encoding)))
+                self.receive_batch(cluster, from, part, move |mark| reply(encode(mark, encoding)))
             }
             InterNodeMessage::LetGo(mark) => {
                 let outbox = Arc::clone(&self.outbox);
                 supervise::spawn(async move {
-                    match apart(outbox, move |outbox| outbox.let_go(from, mark)).await {
+                    match run_blocking(outbox, move |outbox| outbox.drop_replica(from, mark)).await {
                         Ok(Ok(mark)) => reply(encode(mark, encoding)),
                         Ok(Err(error)) => {
                             tracing::error!(%error, "cdr: failed to delete the replica of another node's CDRs")
@@ -181,33 +181,33 @@ impl Handle {
                 });
             }
             InterNodeMessage::ReplicaPosition { node } | InterNodeMessage::FormerReplicaPosition { node } => {
-                reply(encode(self.outbox.state().mark_of(node), encoding));
+                reply(encode(self.outbox.lock_state().replica_version_of(node), encoding));
             }
             InterNodeMessage::Mine { incarnation, after, from: key } => {
-                let page = self.outbox.state().kept_of(from, incarnation, after, &key);
+                let page = self.outbox.lock_state().replica_rows_of(from, incarnation, after, &key);
                 reply(encode(page, encoding));
             }
-            InterNodeMessage::Where { calls } => reply(encode(self.claims(cluster, &calls), encoding)),
+            InterNodeMessage::Where { calls } => reply(encode(self.merge_claims(cluster, &calls), encoding)),
         }
         true
     }
 
     /// Stores a replication batch from another node on a blocking thread. The sender retries if there is no response.
-    fn receive_part(
+    fn receive_batch(
         &self,
         cluster: &dyn ClusterAccess,
         from: NodeId,
         part: ReplicationBatch,
         reply: impl FnOnce(Option<ReplicaVersion>) + Send + 'static,
     ) {
-        let replicated = cluster.replicated();
+        let replicated = cluster.replicated_state();
         // Ignore removed nodes, whose rows may have a new owner.
         let Some(member) = replicated.member(from) else { return };
         let origin = OriginNode { node: (*member.name).into(), site: (*member.site).into() };
         let name = origin.node.clone();
         let outbox = Arc::clone(&self.outbox);
         supervise::spawn(async move {
-            match apart(outbox, move |outbox| outbox.keep(from, origin, part)).await {
+            match run_blocking(outbox, move |outbox| outbox.apply_replication_batch(from, origin, part)).await {
                 Ok(Ok(mark)) => reply(mark),
                 Ok(Err(error)) => {
                     tracing::error!(%error, node = &*name, "cdr: failed to store the replica of another node's CDRs")

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 const DIR_ENV_VAR: &str = "KILLED_TEST_FOLDER";
 
 fn open(dir: &Path) -> Handle {
-    let (node, site) = ("fra-1".to_owned(), "fra".to_owned());
+    let node = "fra-1".to_owned();
+    let site = "fra".to_owned();
     let file_every = Duration::from_millis(100);
     Handle::open(Options { data_dir: dir.to_owned(), node, site, alone: true, file_every, memory: None })
         .expect("opens")

@@ -50,11 +50,12 @@ impl Sinks {
         for sink in sinks {
             let searched = searched.take_if(|searched| searched.sink == sink.name());
             let opened = Box::new(NumberErasingSink(sink.open()?, Arc::clone(eraser)));
-            let (service, feed) = log.feed(feed_options(sink), opened).map_err(|error| error.to_string())?;
+            let (service, feed) =
+                log.sink_feed_service(feed_options(sink), opened).map_err(|error| error.to_string())?;
             services.push(service);
             if let Some(SearchSinkOptions { node, members, .. }) = searched {
                 let store = Arc::clone(store.insert(Arc::new(sink.open_store(members)?)));
-                let rejected = log.rejected(sink.name());
+                let rejected = log.rejected_rows_file(sink.name());
                 services.push(ServiceSpec::repeating("sink_progress", move || {
                     report_progress(&store, &node, &feed, &rejected)
                 }));
@@ -71,7 +72,7 @@ impl Sinks {
 /// The CDR log cannot be written.
 pub fn feed(log: &cdr_log::Handle, sink: &SinkConfig, eraser: NumberEraser) -> Result<ServiceSpec, cdr_log::Error> {
     let opened = Box::new(LazySink(sink.clone(), None));
-    Ok(log.feed(feed_options(sink), Box::new(NumberErasingSink(opened, eraser)))?.0)
+    Ok(log.sink_feed_service(feed_options(sink), Box::new(NumberErasingSink(opened, eraser)))?.0)
 }
 
 struct NumberErasingSink(Box<dyn Sink>, NumberEraser);
@@ -102,7 +103,7 @@ fn feed_options(sink: &SinkConfig) -> SinkFeedOptions {
 /// first rejected row, so that no invoice is issued without it.
 fn report_progress(store: &SqlStore, node: &str, feed: &SinkFeedHandle, rejected: &RejectedRowsFile) -> Duration {
     let Some(until) = feed.complete_until() else { return COMPLETENESS_REPORT_INTERVAL };
-    match rejected.first_ended().map(|first| store.report_progress(node, first.unwrap_or(until).min(until))) {
+    match rejected.first_row_end_time().map(|first| store.report_progress(node, first.unwrap_or(until).min(until))) {
         Ok(Ok(())) => {}
         // The feed itself reports an outage.
         Ok(Err(error)) => tracing::debug!(%error, "cdr: failed to report this node's progress to the CDR database"),

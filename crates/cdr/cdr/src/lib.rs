@@ -20,7 +20,9 @@ mod wire;
 pub use amount::Amount;
 pub use audio::{CallAudioStats, LegAudioStats};
 pub use charge::{Charge, ChargeTerms, CurrencyConversion};
-pub use column::{COLUMN_COUNT, COLUMNS, Column, ColumnKind};
+pub use column::{
+    COLUMN_COUNT, COLUMNS, Column, ColumnAudience, ColumnCorrection, ColumnKind, ColumnPrivacy, ColumnTopic,
+};
 pub use conversation::{LinkedCallGroup, erased_recordings};
 pub use error::Error;
 pub use facts::{GroupKey, Measures, TotalsContribution};

@@ -3,7 +3,7 @@
 //! Rows are never changed. An observation adds a leg that has no row, or a correction if it knows better when a leg
 //! ended, or nothing. The earliest hangup by a party wins, and otherwise the longest proved duration.
 
-use crate::{Amount, Cdr, Charge, ChargeTerms, Column, CurrencyConversion};
+use crate::{Amount, Cdr, Charge, ChargeTerms, Column, ColumnCorrection, CurrencyConversion};
 use serde_json::{Value, json};
 
 /// The extension of the CSV file in which a node that is cut off lists its observations. A collector of `*.csv` must
@@ -11,23 +11,6 @@ use serde_json::{Value, json};
 pub const UNDECIDED_FILE_EXTENSION: &str = "undecided";
 /// Two nodes see the same hangup at slightly different times. A difference up to this is not corrected.
 const HANGUP_TIME_TOLERANCE_MS: u64 = 1_000;
-/// The columns that make a row an attempt or a call. They are empty in a correction.
-const COLUMNS_EMPTY_IN_CORRECTIONS: [Column; 14] = [
-    Column::Ringing,
-    Column::Answered,
-    Column::PddMs,
-    Column::SipCode,
-    Column::Q850,
-    Column::Mos,
-    Column::JitterMs,
-    Column::LossPercent,
-    Column::SilentSide,
-    Column::SilentMs,
-    Column::AudioFault,
-    Column::AudioDiagnosis,
-    Column::AudioLegs,
-    Column::Recording,
-];
 /// The amount, billed seconds and terms of the sell charge.
 const SELL_COLUMNS: [Column; 3] = [Column::SellAmount, Column::BilledSeconds, Column::SellTerms];
 /// The same for the buy charge.
@@ -236,9 +219,13 @@ fn correction(known: &[Cdr], base: &Cdr, truth: &Cdr) -> Cdr {
         (Column::CorrectedDurationMs, true_ms.to_string()),
         (Column::DurationMs, true_ms.saturating_sub(billed_ms).to_string()),
     ];
-    changes.extend(COLUMNS_EMPTY_IN_CORRECTIONS.map(|column| (column, String::new())));
-    let observed = [Column::Node, Column::Site, Column::Ended, Column::EndedBy, Column::Reason, Column::Takeovers];
-    changes.extend(observed.map(|column| (column, truth.get(column).to_owned())));
+    for column in Column::ALL {
+        match column.correction() {
+            ColumnCorrection::Copied | ColumnCorrection::Computed => {}
+            ColumnCorrection::Emptied => changes.push((column, String::new())),
+            ColumnCorrection::Observed => changes.push((column, truth.get(column).to_owned())),
+        }
+    }
     for (columns, charge) in
         [(SELL_COLUMNS, difference(&Cdr::sell_charge)), (BUY_COLUMNS, difference(&Cdr::buy_charge))]
     {

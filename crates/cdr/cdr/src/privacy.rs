@@ -1,6 +1,6 @@
 //! Masking and erasure of personal data in CDR rows. Neither changes a column that amounts or totals depend on.
 
-use crate::column::Column;
+use crate::column::{Column, ColumnPrivacy};
 use crate::error::Error;
 use crate::row::Cdr;
 use crate::search::digits;
@@ -12,9 +12,6 @@ const MASKED_NUMBER_SUFFIX_CHARS: usize = 4;
 pub const ERASED_PLACEHOLDER: &str = "erased";
 /// The fewest digits of a number to erase. Shorter ones would match other subscribers.
 const MIN_ERASED_DIGITS: usize = 7;
-
-const CALLER_COLUMNS: [Column; 3] = [Column::CallerIn, Column::CallerOut, Column::CallerShown];
-const CALLED_COLUMNS: [Column; 5] = [Column::CalledIn, Column::CalledOut, Column::CalledE164, Column::Did, Column::Lrn];
 
 /// The [`digits`] of a number to erase.
 ///
@@ -48,9 +45,10 @@ impl Cdr {
     /// A copy without the parties that have a number for which `is_erased` holds; `None` if there is no such party.
     #[must_use]
     pub fn erased(&self, is_erased: impl Fn(&str) -> bool) -> Option<Self> {
-        let has = |columns: &[Column]| columns.iter().any(|column| is_erased(self.get(*column)));
-        // Many subscribers share an LRN, so it identifies none of them.
-        let (caller, called) = (has(&CALLER_COLUMNS), has(&CALLED_COLUMNS[..4]));
+        let has_erased_number =
+            |privacy| Column::ALL.into_iter().any(|column| column.privacy() == privacy && is_erased(self.get(column)));
+        let caller = has_erased_number(ColumnPrivacy::CallerNumber);
+        let called = has_erased_number(ColumnPrivacy::CalledNumber);
         let is_found = caller || called || self.charged_numbers().iter().any(|number| is_erased(number));
         is_found.then(|| replace(self, caller, called, &is_erased, |_| ERASED_PLACEHOLDER.to_owned()))
     }
@@ -64,21 +62,6 @@ fn replace(
     selected: impl Fn(&str) -> bool,
     hide: impl Fn(&str) -> String,
 ) -> Cdr {
-    // A user agent may put its number or address into the Call-ID.
-    let mut changes = vec![(Column::IngressCallId, String::new()), (Column::EgressCallId, String::new())];
-    // The address of a phone identifies its user.
-    changes.extend([Column::IngressAddress, Column::EgressAddress].map(|column| (column, String::new())));
-    // A recorded header may hold the number or name of either party, and a signature holds both numbers.
-    changes.extend([Column::Headers, Column::Identity].map(|column| (column, String::new())));
-    let sides = [(caller, &CALLER_COLUMNS[..], Column::IngressUser), (called, &CALLED_COLUMNS[..], Column::EgressUser)];
-    for (_, numbers, user) in sides.into_iter().filter(|(is_hidden, ..)| *is_hidden) {
-        let known = numbers.iter().filter(|column| !row.get(**column).is_empty());
-        changes.extend(known.map(|column| (*column, hide(row.get(*column)))));
-        changes.push((user, String::new()));
-    }
-    if caller {
-        changes.extend([Column::CallerName, Column::EmergencyLocation].map(|column| (column, String::new())));
-    }
     let hide_at = |value: &mut Value, pointer: &str, is_hidden: bool| {
         let Some(Value::String(number)) = value.pointer_mut(pointer) else { return is_hidden };
         let is_hidden = is_hidden || selected(number);
@@ -87,20 +70,43 @@ fn replace(
         }
         is_hidden
     };
-    for column in [Column::SellTerms, Column::BuyTerms] {
-        let Ok(mut terms) = serde_json::from_str::<Value>(row.get(column)) else { continue };
-        hide_at(&mut terms, "/rated_number", called);
-        hide_at(&mut terms, "/rated_caller", caller);
-        changes.push((column, terms.to_string()));
-    }
-    if let Ok(before) = serde_json::from_str::<Vec<Value>>(row.get(Column::OtherCharges)) {
-        let mut charges = before.clone();
-        for charge in &mut charges {
-            let is_hidden = hide_at(charge, "/number", called);
-            hide_at(charge, "/terms/rated_number", is_hidden);
-            hide_at(charge, "/terms/rated_caller", caller);
+    let mut changes = Vec::new();
+    for column in Column::ALL {
+        let value = row.get(column);
+        if value.is_empty() {
+            continue;
         }
-        changes.extend((charges != before).then(|| (Column::OtherCharges, Value::from(charges).to_string())));
+        match column.privacy() {
+            ColumnPrivacy::CallerNumber if caller => changes.push((column, hide(value))),
+            ColumnPrivacy::CalledNumber | ColumnPrivacy::RoutingNumber if called => changes.push((column, hide(value))),
+            ColumnPrivacy::CallerDetail if caller => changes.push((column, String::new())),
+            ColumnPrivacy::CalledDetail if called => changes.push((column, String::new())),
+            ColumnPrivacy::EitherParty => changes.push((column, String::new())),
+            ColumnPrivacy::ChargeTerms => {
+                let Ok(mut terms) = serde_json::from_str::<Value>(value) else { continue };
+                hide_at(&mut terms, "/rated_number", called);
+                hide_at(&mut terms, "/rated_caller", caller);
+                changes.push((column, terms.to_string()));
+            }
+            ColumnPrivacy::ChargeList => {
+                let Ok(before) = serde_json::from_str::<Vec<Value>>(value) else { continue };
+                let mut charges = before.clone();
+                for charge in &mut charges {
+                    let is_hidden = hide_at(charge, "/number", called);
+                    hide_at(charge, "/terms/rated_number", is_hidden);
+                    hide_at(charge, "/terms/rated_caller", caller);
+                }
+                if charges != before {
+                    changes.push((column, Value::from(charges).to_string()));
+                }
+            }
+            ColumnPrivacy::Impersonal
+            | ColumnPrivacy::CallerNumber
+            | ColumnPrivacy::CalledNumber
+            | ColumnPrivacy::RoutingNumber
+            | ColumnPrivacy::CallerDetail
+            | ColumnPrivacy::CalledDetail => {}
+        }
     }
     row.with(&changes.iter().map(|(column, value)| (*column, value.as_str())).collect::<Vec<_>>())
 }

@@ -190,6 +190,13 @@ impl Handle {
         to == self.me() || self.route(to, Duration::ZERO).is_ok_and(is_usable)
     }
 
+    /// Whether a node is known to run a release that reads only the legacy encoding of message bodies. A node of unknown
+    /// version is not: an old one rejects a newer encoding, whereas a new one would accept the old and miss its fields.
+    #[must_use]
+    pub fn needs_legacy_bodies(&self, to: NodeId) -> bool {
+        (1..rpc::RPC_MIN_PROTOCOL).contains(&self.protocol_of(to))
+    }
+
     /// Calls a gRPC method at most once, with its encoded request. The target may be this node.
     ///
     /// # Errors

@@ -211,7 +211,10 @@ fn view(asked: &CdrSearch, wanted: &Filter, customer: Option<&str>, row: &Cdr) -
     }
     let Some(customer) = customer else {
         let CdrSearch { trunk, account, payer, carrier, .. } = asked.clone();
-        return export::row(&read::Filter { trunk, account, payer, carrier, ..read::Filter::default() }, row.to_map());
+        return export::export_row(
+            &read::Filter { trunk, account, payer, carrier, ..read::Filter::default() },
+            row.to_map(),
+        );
     };
     let shown = export::customer_row(customer, row.to_map())?;
     // A match in a hidden column would confirm its value, such as a withheld caller ID.

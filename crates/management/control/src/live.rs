@@ -95,13 +95,13 @@ impl Control {
         event_storage: ::events::Storage,
         settings: NodeStorageSettings,
     ) -> Result<Self, ::events::Error> {
-        let parts = Arc::clone(node.parts());
+        let parts = Arc::clone(node.components());
         let policy =
             Arc::new(StoragePolicy::new(Arc::clone(&parts), &node.options().data_dir, settings, options.is_on));
         let history = history::open(Arc::clone(&parts), Arc::clone(&policy), node.options().site.clone(), options);
         let events = events::open(node, event_storage, history.clone(), Arc::clone(&policy))?;
         let local = Arc::new(LocalResponder::new(node, machine, events, history, policy));
-        node.answer_with(Arc::new(QueryDispatcher::new(Arc::clone(&local))));
+        node.set_query_handler(Arc::new(QueryDispatcher::new(Arc::clone(&local))));
         let peers = Peers::new(Arc::clone(&parts));
         Ok(Self {
             peers,
@@ -129,7 +129,7 @@ impl Control {
     ) -> Result<PeerReplies<Page<T>>, Problem> {
         let (own, others) = tokio::join!(self.own(limit, &question, read), self.peers.gather(limit, &question, read));
         let PeerReplies { mut replies, missing } = others;
-        replies.insert(0, (self.parts.cluster.me(), own?));
+        replies.insert(0, (self.parts.cluster.own_node_id(), own?));
         Ok(PeerReplies { replies, missing })
     }
 
@@ -178,7 +178,7 @@ impl Control {
 
     /// Pairs each node that did not respond to a query with its node ID.
     fn numbered(&self, missing: Vec<api::Missing>) -> Vec<(NodeId, api::Missing)> {
-        let replicated = self.parts.cluster.replicated();
+        let replicated = self.parts.cluster.replicated_state();
         let number = |one: &api::Missing| replicated.member_named(&one.node).map(|member| member.id);
         missing.into_iter().filter_map(|one| Some((number(&one)?, one))).collect()
     }
@@ -186,7 +186,7 @@ impl Control {
     /// Handles a call that no responding node has.
     fn not_found(&self, id: &str, silent: Vec<(NodeId, api::Missing)>) -> Result<(), Problem> {
         let Some(name) = parse(id) else { return Ok(()) };
-        let replicated = self.parts.cluster.replicated();
+        let replicated = self.parts.cluster.replicated_state();
         let holders: Vec<NodeId> = replicated.shard(name.shard).owners_since(name.epoch).collect();
         certain(id, &holders, silent)
     }
@@ -218,22 +218,22 @@ impl ControlPlane for Control {
 
     fn ready(&self) -> Result<(), String> {
         let cluster = &self.parts.cluster;
-        if cluster.replicated().member(cluster.me()).is_some_and(|member| member.witness) {
+        if cluster.replicated_state().member(cluster.own_node_id()).is_some_and(|member| member.witness) {
             return Err("the node is a witness and takes no calls".to_owned());
         }
         if cluster.has_lost_uplink() {
             return Err("uplink lost: SIP peers answer other nodes but not this one; the node returns to service when they answer again".to_owned());
         }
-        self.parts.calls.takes_new().map_err(|why| match why {
+        self.parts.calls.check_accepts_new_call().map_err(|why| match why {
             "stopping" => "the node is shutting down".to_owned(),
             // A node that cannot store CDRs drains itself.
-            "no_shard" if self.parts.cdr.stores() => {
+            "no_shard" if self.parts.cdr.can_store_new_call() => {
                 "the node is drained, or has no shard of the cluster yet; new calls go to the others".to_owned()
             }
             "tables_astray" => "the node's tables have diverged from the cluster's".to_owned(),
             _ => "CDRs cannot be stored: check the disk of data_dir".to_owned(),
         })?;
-        if self.parts.cluster.is_settled() {
+        if self.parts.cluster.has_finished_starting() {
             return Ok(());
         }
         Err("the node is joining the cluster".to_owned())
@@ -268,7 +268,7 @@ impl ControlPlane for Control {
     }
 
     fn sip_addresses(&self) -> api::SipAddresses {
-        let (replicated, transports) = (self.parts.cluster.replicated(), &self.parts.transports);
+        let (replicated, transports) = (self.parts.cluster.replicated_state(), &self.parts.transports);
         let listener = |site: &str, address: &str, transport: sip::Transport| api::SipAddress {
             site: site.to_owned(),
             address: address.to_owned(),
@@ -343,8 +343,13 @@ impl ControlPlane for Control {
             let read = |reply| if let RenderedTrace::Calls(page) = reply { Some(page) } else { None };
             let PeerReplies { mut replies, mut missing } = self.gather(limit, question, read).await?;
             // An older node ignores this filter, and would seem to have found all its calls.
-            for older in
-                self.parts.cluster.replicated().members().values().filter(|it| call_id.is_some() && it.protocol < 19)
+            for older in self
+                .parts
+                .cluster
+                .replicated_state()
+                .members()
+                .values()
+                .filter(|it| call_id.is_some() && it.protocol < 19)
             {
                 replies.retain(|(node, _)| *node != older.id);
                 let why = "its release cannot search by Call-ID".to_owned();
@@ -457,7 +462,7 @@ impl ControlPlane for Control {
         &self,
         users: Vec<Arc<schema::User>>,
     ) -> ReplyFuture<'_, Vec<(messaging::Presence, messaging::MwiSummary)>> {
-        Box::pin(async move { Ok(self.parts.presence(&users).await) })
+        Box::pin(async move { Ok(self.parts.query_presence(&users).await) })
     }
 
     fn registered(&self, destinations: Vec<Destination>) -> ReplyFuture<'_, HashMap<Destination, bool>> {
@@ -563,7 +568,7 @@ async fn publish(Control { parts, second, .. }: &Control) {
     loop {
         ticks.tick().await;
         second.notify_one();
-        parts.messages.publish();
+        parts.messages.publish_counts();
         #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
         metrics::gauge!("tandem_table_revision").set(parts.tables.revision() as f64);
     }

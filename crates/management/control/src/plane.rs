@@ -1,4 +1,6 @@
 //! The interface to live state that the HTTP server uses, so that it can be tested without a switch.
+//!
+//! No method has a default, because a forgotten one would report an empty success.
 
 use crate::imports::Import;
 use crate::sample::MetricSample;
@@ -58,74 +60,50 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn hangup(&self, id: String) -> ReplyFuture<'_, bool>;
 
     /// Places a call from this node, or from another if this one takes none.
-    fn place_call(&self, _request: proto::PlaceCallRequest) -> ReplyFuture<'_, proto::CallControlReply> {
-        Box::pin(async { Err(Problem::new(503, "this node cannot place calls")) })
-    }
+    fn place_call(&self, request: proto::PlaceCallRequest) -> ReplyFuture<'_, proto::CallControlReply>;
 
     /// Reads the actions of a live call, or adds one. Otherwise as [`ControlPlane::call`].
-    fn control_call(&self, _request: proto::ControlCallRequest) -> ReplyFuture<'_, Option<proto::CallControlReply>> {
-        Box::pin(async { Ok(None) })
-    }
+    fn control_call(&self, request: proto::ControlCallRequest) -> ReplyFuture<'_, Option<proto::CallControlReply>>;
 
     /// A message or greeting as a WAV file. Fails with 503 while no node that has it responds.
-    fn voicemail_audio(&self, _message: mailboxes::Message) -> ReplyFuture<'_, Vec<u8>> {
-        Box::pin(async { Err(Problem::new(503, "this node stores no voicemail")) })
-    }
+    fn voicemail_audio(&self, message: mailboxes::Message) -> ReplyFuture<'_, Vec<u8>>;
 
     /// Asks the coordinator of a queue or room; `None` if it does not respond.
-    fn query_venue(&self, _query: proto::VisitQuery) -> ReplyFuture<'_, Option<proto::VisitStatus>> {
-        Box::pin(async { Ok(Some(proto::VisitStatus::default())) })
-    }
+    fn query_venue(&self, query: proto::VisitQuery) -> ReplyFuture<'_, Option<proto::VisitStatus>>;
 
     /// The recording of a live or ended call. Otherwise as [`ControlPlane::call`].
-    fn recording(&self, _id: String) -> ReplyFuture<'_, Option<Recording>> {
-        Box::pin(async { Ok(None) })
-    }
+    fn recording(&self, id: String) -> ReplyFuture<'_, Option<Recording>>;
 
     /// Stores the `mark` of a deletion with a recording. It fails with 503 unless every reachable copy has it.
-    fn mark_recording_deleted(&self, _id: String, _mark: recordings::ObjectName) -> ReplyFuture<'_, ()> {
-        Box::pin(async { Err(Problem::new(503, "this node stores no recordings")) })
-    }
+    fn mark_recording_deleted(&self, id: String, mark: recordings::ObjectName) -> ReplyFuture<'_, ()>;
 
     /// Pauses or resumes a live call's recording, which must be that of `account` if there is one. Otherwise as
     /// [`ControlPlane::call`].
     fn pause_recording(
         &self,
-        _id: String,
-        _paused: bool,
-        _account: Option<String>,
-    ) -> ReplyFuture<'_, Option<switch::RecordingPauseOutcome>> {
-        Box::pin(async { Ok(None) })
-    }
+        id: String,
+        paused: bool,
+        account: Option<String>,
+    ) -> ReplyFuture<'_, Option<switch::RecordingPauseOutcome>>;
 
     /// Calls a number from this node through one trunk, even a disabled one, and reports the result when the call is
     /// over.
-    fn test_call(&self, _trunk: String, _asked: api::TestCall) -> ReplyFuture<'_, api::TestCallReport> {
-        Box::pin(async { Err(Problem::new(503, "this node cannot place calls")) })
-    }
+    fn test_call(&self, trunk: String, asked: api::TestCall) -> ReplyFuture<'_, api::TestCallReport>;
 
     /// The state of every trunk, sorted by name.
     fn trunks(&self) -> ReplyFuture<'_, api::Trunks>;
 
     /// Recent call quality per trunk.
-    fn quality(&self) -> Arc<routing::CarrierRuntimeState> {
-        Arc::default()
-    }
+    fn quality(&self) -> Arc<routing::CarrierRuntimeState>;
 
     /// The call settings and listeners of this node, with which it builds INVITEs.
-    fn call_settings(&self) -> Option<(&call::Settings, &call::LocalListeners)> {
-        None
-    }
+    fn call_settings(&self) -> Option<(&call::Settings, &call::LocalListeners)>;
 
     /// Queries a lookup server from this node, as a call does.
-    fn query_lookup(&self, _request: lookup::Request) -> ReplyFuture<'_, lookup::Outcome> {
-        Box::pin(async { Err(Problem::new(501, "this node makes no lookups")) })
-    }
+    fn query_lookup(&self, request: lookup::Request) -> ReplyFuture<'_, lookup::Outcome>;
 
     /// Like [`ControlPlane::trunks`], from this node's state only.
-    fn own_trunks(&self) -> ReplyFuture<'_, api::Trunks> {
-        self.trunks()
-    }
+    fn own_trunks(&self) -> ReplyFuture<'_, api::Trunks>;
 
     /// A page of registration bindings. Nodes of an older release also return those of other accounts.
     fn registrations(&self, listing: api::Listing) -> ReplyFuture<'_, api::Registrations>;
@@ -139,10 +117,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// The presence and the voice messages of each of these SIP users.
     fn presence(
         &self,
-        _users: Vec<Arc<schema::User>>,
-    ) -> ReplyFuture<'_, Vec<(messaging::Presence, messaging::MwiSummary)>> {
-        Box::pin(async { Ok(Vec::new()) })
-    }
+        users: Vec<Arc<schema::User>>,
+    ) -> ReplyFuture<'_, Vec<(messaging::Presence, messaging::MwiSummary)>>;
 
     /// Opens a stream of the cluster's events after `cursor`, or else at the present.
     fn subscribe(
@@ -155,14 +131,10 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn deliveries(&self, filter: api::DeliveryFilter) -> ReplyFuture<'_, api::Deliveries>;
 
     /// The supervision tree of the named node, or else of this one.
-    fn actors(&self, _node: Option<String>) -> ReplyFuture<'_, api::Actors> {
-        Box::pin(async { Ok(api::Actors::default()) })
-    }
+    fn actors(&self, node: Option<String>) -> ReplyFuture<'_, api::Actors>;
 
     /// What is wrong with the cluster, its trunks, its customers and its calls.
-    fn doctor(&self) -> ReplyFuture<'_, api::Findings> {
-        Box::pin(async { Ok(api::Findings::default()) })
-    }
+    fn doctor(&self) -> ReplyFuture<'_, api::Findings>;
 
     /// Versions, findings, tables, and every node's metrics and log, for a bug report.
     fn diagnostic_bundle(&self) -> ReplyFuture<'_, api::DiagnosticBundle>;
@@ -172,14 +144,10 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn trace_registration(&self, name: String) -> ReplyFuture<'_, api::RegistrationTrace>;
 
     /// The sources that failed authentication on any node, the most recent first.
-    fn rejections(&self) -> ReplyFuture<'_, api::Rejections> {
-        Box::pin(async { Ok(api::Rejections::default()) })
-    }
+    fn rejections(&self) -> ReplyFuture<'_, api::Rejections>;
 
     /// The cost so far of these accounts' active calls.
-    fn running_costs(&self, _accounts: Vec<Name>) -> ReplyFuture<'_, RunningCosts> {
-        Box::pin(async { Ok(RunningCosts::default()) })
-    }
+    fn running_costs(&self, accounts: Vec<Name>) -> ReplyFuture<'_, RunningCosts>;
 
     /// The active bans.
     fn bans(&self) -> Vec<api::Ban>;
@@ -194,27 +162,19 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn nodes(&self) -> ReplyFuture<'_, api::Nodes>;
 
     /// Where peers send their calls and registrations.
-    fn sip_addresses(&self) -> api::SipAddresses {
-        api::SipAddresses::default()
-    }
+    fn sip_addresses(&self) -> api::SipAddresses;
 
     /// Whether this node accepts SIP over TCP on every port on which it accepts UDP.
-    fn serves_tcp(&self) -> bool {
-        false
-    }
+    fn serves_tcp(&self) -> bool;
 
     /// Sends a NOTIFY for the event `check-sync` to a user's phones, and returns how many accepted it.
-    fn check_sync(&self, _user: Arc<schema::User>) -> ReplyFuture<'_, usize> {
-        Box::pin(async { Ok(0) })
-    }
+    fn check_sync(&self, user: Arc<schema::User>) -> ReplyFuture<'_, usize>;
 
     /// The cluster as this node sees it.
     fn cluster(&self) -> ReplyFuture<'_, api::Cluster>;
 
     /// What this node needs to admit new hosts, if it has the CA's key and serves HTTPS.
-    fn admission(&self) -> Option<&crate::NodeAdmissionSettings> {
-        None
-    }
+    fn admission(&self) -> Option<&crate::NodeAdmissionSettings>;
 
     /// Starts draining a node, or returns it to service. Its calls and shards move to other nodes while it keeps
     /// running.
@@ -242,47 +202,29 @@ pub trait ControlPlane: Send + Sync + 'static {
 
     /// Erases a subscriber's number from the embedded CDR history, and from the database that answers searches.
     /// Returns how many CDRs had it.
-    fn erase_cdrs(&self, _number: String) -> ReplyFuture<'_, u64> {
-        Box::pin(async { Err(crate::cdr_search::switched_off()) })
-    }
+    fn erase_cdrs(&self, number: String) -> ReplyFuture<'_, u64>;
 
     /// Runs one step of sending CDRs to a sink again.
-    fn replay_sink(&self, _sink: String, _asked: api::SinkReplay) -> ReplyFuture<'_, api::SinkReplayed> {
-        Box::pin(async { Err(api::Problem::new(404, "this node has no sinks")) })
-    }
+    fn replay_sink(&self, sink: String, asked: api::SinkReplay) -> ReplyFuture<'_, api::SinkReplayed>;
 
     /// The node's backup jobs, if it has `[backup]`.
-    fn backup_jobs(&self) -> Option<Arc<crate::BackupJobs>> {
-        None
-    }
+    fn backup_jobs(&self) -> Option<Arc<crate::BackupJobs>>;
 
     /// The names of the members that schedule backups.
-    fn backup_nodes(&self) -> Vec<String> {
-        Vec::new()
-    }
+    fn backup_nodes(&self) -> Vec<String>;
 
     /// The erasures that a backup must carry. It may block.
-    fn erasures(&self) -> Vec<cdr_store::NumberErasure> {
-        Vec::new()
-    }
+    fn erasures(&self) -> Vec<cdr_store::NumberErasure>;
 
     /// The time before which CDRs have certainly expired; 0 if none has.
-    fn cdrs_expired_before(&self) -> Wall {
-        Wall(0)
-    }
+    fn cdrs_expired_before(&self) -> Wall;
 
     /// This node's time, unless a majority of the clocks contradicts it.
-    fn time(&self) -> Wall {
-        api::now()
-    }
+    fn time(&self) -> Wall;
 
     /// The outages and the time in service that this node has not yet replicated.
-    fn pending_spans(&self) -> Vec<availability::Span> {
-        Vec::new()
-    }
+    fn pending_spans(&self) -> Vec<availability::Span>;
 
     /// The cluster's CDR history, or `None` if it is switched off. Its methods block.
-    fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
-        None
-    }
+    fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>>;
 }

@@ -321,7 +321,7 @@ async fn serve(
         tracing::info!("shutdown: signal received before joining the cluster; exiting");
         return Ok(0);
     };
-    open_http(opening, config, services.control(), &node.parts().tables);
+    open_http(opening, config, services.control(), &node.components().tables);
     watchdog::start()?;
     tracing::info!(node = %config.node.name, site = %config.node.site, http = %address, "takes calls");
     if let Some(ended) = until_signalled(&mut node, &mut signals, &drain_seconds).await {
@@ -425,18 +425,18 @@ async fn until_signalled(
     drain_seconds: &AtomicU32,
 ) -> Option<anyhow::Result<u8>> {
     tokio::select! {
-        why = node.failed() => return Some(gave_up(why)),
+        why = node.wait_for_failure() => return Some(gave_up(why)),
         () = signals.next() => {}
     }
     let timeout = Duration::from_secs(drain_seconds.load(Ordering::Relaxed).into());
     tracing::info!(
-        calls = node.calls(),
+        calls = node.active_call_count(),
         patience_s = timeout.as_secs(),
         "shutdown: waiting for calls to move to other nodes or end; a second signal hangs them up"
     );
     let emptied = node.drain(timeout);
     tokio::select! {
-        why = node.failed() => return Some(gave_up(why)),
+        why = node.wait_for_failure() => return Some(gave_up(why)),
         left = emptied => tracing::info!(left, "shutdown: hanging up the remaining calls and exiting"),
         () = signals.next() => tracing::warn!("shutdown: second signal received; hanging up all calls and exiting"),
     }

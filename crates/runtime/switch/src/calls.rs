@@ -65,8 +65,8 @@ const CALL_SUPERVISOR_COUNT: usize = 16;
 
 /// All calls of this node, and the components that they use. Code that works on calls refers to it as `here`.
 pub struct Calls {
-    /// The thread that runs [`Self::lines`], which any call may block.
-    pub(crate) scanning: crate::subscriptions::SerialExecutor,
+    /// The thread that runs [`Self::for_each_blf_user`], which any call may block.
+    pub(crate) blf_scanner: crate::subscriptions::SerialExecutor,
     /// Maps messages to calls.
     pub directory: CallDirectory,
     /// The timers of all calls on this node.
@@ -79,18 +79,18 @@ pub struct Calls {
     pub(crate) takeover: Arc<Takeover>,
     visits: visits::QueuesAndRooms,
     /// New calls that were passed to other nodes.
-    pub(crate) elsewhere: Arc<InviteForwarder>,
+    pub(crate) invite_forwarder: Arc<InviteForwarder>,
     /// Detects whether the process has just stalled.
     pub(crate) stall: Arc<ProcessStallDetector>,
     /// Decides which new requests to reject while the node is overloaded.
     pub(crate) overload: Overload,
     /// The node is shutting down and accepts no new calls.
-    pub(crate) stopping: AtomicBool,
+    pub(crate) is_stopping: AtomicBool,
     /// The node is about to close its SIP connections. New calls that arrive over them are therefore no longer passed
     /// to other nodes.
-    pub(crate) closing: AtomicBool,
-    shards: Vec<Mutex<Option<ActorCell>>>,
-    limit: usize,
+    pub(crate) is_closing: AtomicBool,
+    supervisors: Vec<Mutex<Option<ActorCell>>>,
+    call_limit: usize,
 }
 
 /// Why an INVITE does not create a call.
@@ -111,36 +111,36 @@ impl Calls {
         self.contexts.settings.get()
     }
 
-    /// Creates a node's call state, for at most `limit` concurrent calls. `kept` stores the checkpoints held for other
+    /// Creates a node's call state, for at most `call_limit` concurrent calls. `kept` stores the checkpoints held for other
     /// nodes.
     pub(crate) fn new(
-        limit: usize,
+        call_limit: usize,
         contexts: Arc<CallContextFactory>,
         effects: Arc<CallEffectExecutor>,
-        (kept, stall): (Arc<ReplicaStore>, Arc<ProcessStallDetector>),
+        (replica_store, stall): (Arc<ReplicaStore>, Arc<ProcessStallDetector>),
     ) -> Arc<Self> {
         Arc::new_cyclic(|calls: &Weak<Self>| Self {
             takeover: Arc::new(Takeover::new(
                 Arc::clone(&contexts),
                 Arc::clone(&effects),
-                Arc::clone(&kept),
+                Arc::clone(&replica_store),
                 Box::new(calls.clone()),
             )),
-            scanning: Default::default(),
+            blf_scanner: Default::default(),
             directory: CallDirectory::default(),
             timers: TimerWheels::new(supervise::now().mono),
-            cluster: Arc::clone(&effects.outlet.cluster),
+            cluster: Arc::clone(&effects.sip_sender.cluster),
             contexts,
             effects,
-            replication: CallReplication::new(kept),
+            replication: CallReplication::new(replica_store),
             visits: visits::QueuesAndRooms::default(),
-            elsewhere: Arc::default(),
+            invite_forwarder: Arc::default(),
             stall,
             overload: Overload::default(),
-            stopping: AtomicBool::new(false),
-            closing: AtomicBool::new(false),
-            shards: (0..CALL_SUPERVISOR_COUNT).map(|_| Mutex::new(None)).collect(),
-            limit,
+            is_stopping: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
+            supervisors: (0..CALL_SUPERVISOR_COUNT).map(|_| Mutex::new(None)).collect(),
+            call_limit,
         })
     }
 
@@ -150,22 +150,22 @@ impl Calls {
     /// # Errors
     ///
     /// Returns the reason, as a label for `tandem_sip_rejected_total{reason}`.
-    pub fn takes_new(&self) -> Result<(), &'static str> {
-        if self.stopping.load(Ordering::Relaxed) {
+    pub fn check_accepts_new_call(&self) -> Result<(), &'static str> {
+        if self.is_stopping.load(Ordering::Relaxed) {
             return Err("stopping");
         }
-        self.takes_emergency()?;
-        if self.effects.records.stores() { Ok(()) } else { Err("no_records") }
+        self.check_accepts_emergency_call()?;
+        if self.effects.records.can_store_new_call() { Ok(()) } else { Err("no_records") }
     }
 
     /// Who is losing calls to overload control on this node.
-    pub fn overloaded(&self) -> Vec<availability::Subject> {
-        self.overload.affected(&self.contexts.tables.load())
+    pub fn list_overload_victims(&self) -> Vec<availability::Subject> {
+        self.overload.list_affected_parties(&self.contexts.tables.load())
     }
 
-    /// Like [`Self::takes_new`], for an emergency call, which a node accepts while it stops or cannot store CDRs.
-    pub(crate) fn takes_emergency(&self) -> Result<(), &'static str> {
-        if !self.cluster.names_calls() {
+    /// Like [`Self::check_accepts_new_call`], for an emergency call, which a node accepts while it stops or cannot store CDRs.
+    pub(crate) fn check_accepts_emergency_call(&self) -> Result<(), &'static str> {
+        if !self.cluster.may_generate_call_ids() {
             return Err("no_shard");
         }
         if !self.contexts.tables.is_whole() {
@@ -176,82 +176,86 @@ impl Calls {
 
     /// The number of active calls, including moved calls whose media is still relayed here.
     #[must_use]
-    pub fn carried(&self) -> usize {
-        let in_part = |part| self.directory.part(part).iter().filter(|(_, call)| call.slot.holds_any()).count();
-        (0..self.directory.parts()).map(in_part).sum()
+    pub fn active_call_count(&self) -> usize {
+        let in_part = |part| {
+            self.directory.list_partition(part).iter().filter(|(_, call)| call.slot.holds_channel_or_media()).count()
+        };
+        (0..self.directory.partition_count()).map(in_part).sum()
     }
 
     /// The number of calls that a drain cannot move, because a party does not respond or has not followed.
     #[must_use]
-    pub fn unmovable(&self) -> usize {
+    pub fn unmovable_call_count(&self) -> usize {
         let mut count = 0;
-        self.directory.each(|slot| count += usize::from(slot.ownership().is_unmovable() && slot.holds_any()));
+        self.directory.for_each_call(|slot| {
+            count += usize::from(slot.ownership().is_unmovable() && slot.holds_channel_or_media())
+        });
         count
     }
 
     /// The ownership state of each call that runs on this node.
     #[must_use]
     pub fn list_ownership(&self) -> Vec<(CallId, ownership::State)> {
-        let calls = (0..self.directory.parts()).flat_map(|part| self.directory.part(part));
+        let calls = (0..self.directory.partition_count()).flat_map(|part| self.directory.list_partition(part));
         calls.map(|(id, call)| (id, call.slot.ownership())).collect()
     }
 
     /// The number of other nodes' calls whose checkpoints this node holds.
     #[must_use]
-    pub fn replicas(&self) -> usize {
-        self.replication.kept.len()
+    pub fn stored_replica_count(&self) -> usize {
+        self.replication.replica_store.len()
     }
 
     /// The number of calls of silent nodes whose takeover this node has postponed.
     #[must_use]
-    pub fn undecided_len(&self) -> usize {
+    pub fn undecided_call_count(&self) -> usize {
         self.takeover.postponed_count()
     }
 
     /// Whether this node controls an active emergency call. Visits every call.
     pub(crate) fn has_emergency_call(&self) -> bool {
-        let mut calls = (0..self.directory.parts()).flat_map(|part| self.directory.part(part));
+        let mut calls = (0..self.directory.partition_count()).flat_map(|part| self.directory.list_partition(part));
         calls.any(|(_, call)| {
-            call.slot.holds_any()
+            call.slot.holds_channel_or_media()
                 && !call.slot.has_left()
-                && call.slot.turn().call().is_some_and(::call::Call::has_emergency_service)
+                && call.slot.lock_for_turn().call().is_some_and(::call::Call::has_emergency_service)
         })
     }
 
     /// Counts other nodes' calls that signal through this node's sockets. `None` if a node that is up does not respond,
     /// or runs a release without this query.
-    pub async fn dependents(&self) -> Option<u64> {
-        let (dependents, is_complete) = dependents::ask(self).await;
+    pub async fn count_dependent_calls(&self) -> Option<u64> {
+        let (dependents, is_complete) = dependents::ask_all_nodes(self).await;
         is_complete.then_some(dependents.calls)
     }
 
     /// The number of a trunk's channels held by calls that this node took over and whose parties have not yet confirmed
     /// the takeover. Some of those calls may have ended when their node failed.
     #[must_use]
-    pub fn unsure(&self, trunk: &str) -> usize {
+    pub fn count_unconfirmed_channels(&self, trunk: &str) -> usize {
         self.takeover.count_unconfirmed_channels(trunk)
     }
 
     /// Removes a call and releases anything that it still holds, which is nothing unless it failed. Must not be called
     /// while any call is processing an input on this thread.
-    pub(crate) fn forget(self: &Arc<Self>, id: CallId, slot: &CallSlot) {
-        self.forget_in_turn(id, slot, &mut slot.turn().memory.trace);
+    pub(crate) fn remove_call(self: &Arc<Self>, id: CallId, slot: &CallSlot) {
+        self.remove_call_during_turn(id, slot, &mut slot.lock_for_turn().data.trace);
     }
 
     /// Removes a failed call that cannot be cleared. Its CDR ends now; otherwise it would be charged until the next
     /// restart.
-    fn give_up(self: &Arc<Self>, id: CallId, slot: &CallSlot) {
+    fn remove_failed_call(self: &Arc<Self>, id: CallId, slot: &CallSlot) {
         // Remove the call first, because the CDR of a call in the directory counts as live.
-        self.forget(id, slot);
-        self.effects.records.abandon(id);
+        self.remove_call(id, slot);
+        self.effects.records.abandon_call(id);
     }
 
-    /// Removes a call and releases what it holds, like [`Self::forget`], for use while that call is processing an
+    /// Removes a call and releases what it holds, like [`Self::remove_call`], for use while that call is processing an
     /// input.
-    fn forget_in_turn(self: &Arc<Self>, id: CallId, slot: &CallSlot, trace: &mut CallTrace) {
+    fn remove_call_during_turn(self: &Arc<Self>, id: CallId, slot: &CallSlot, trace: &mut CallTrace) {
         self.directory.remove(id);
-        self.replication.release(self, id, slot);
-        self.effects.give_back(slot);
+        self.replication.release_replicas(self, id, slot);
+        self.effects.release_all_resources(slot);
         self.effects.traces.over(id, trace, supervise::now().mono);
     }
 
@@ -259,29 +263,30 @@ impl Calls {
     ///
     /// # Errors
     /// [`NewCallError`].
-    pub(crate) fn invite(
+    pub(crate) fn create_call_for_invite(
         self: &Arc<Self>,
         (place, request): (VacantInviteEntry<'_>, InviteKey),
         (bytes, flow): (Bytes, Flow),
-        handling: DispatchMode,
+        dispatch_mode: DispatchMode,
     ) -> Result<(), NewCallError> {
-        if self.directory.len() >= self.limit {
+        if self.directory.len() >= self.call_limit {
             return Err(NewCallError::Full);
         }
-        let (id, call) = place.begin::<NewCallError>(request, |keys| {
-            let id = random::with(|random| self.cluster.mint(random)).ok_or(NewCallError::NoShard)?;
+        let (id, call) = place.create_call::<NewCallError>(request, |keys| {
+            let id =
+                random::with_generator(|random| self.cluster.generate_call_id(random)).ok_or(NewCallError::NoShard)?;
             Ok((id, self.spawn(id, Some(keys))?))
         })?;
         // A dropped message is retransmitted.
-        call.hand(self, id, CallMessage::Sip { bytes, flow }, handling);
+        call.deliver_message(self, id, CallMessage::Sip { bytes, flow }, dispatch_mode);
         Ok(())
     }
 
     fn spawn(self: &Arc<Self>, id: CallId, keys: Option<InviteLookupKeys>) -> Result<CallRef, NewCallError> {
-        let supervisor = self.shards[shard_of(id)].lock().clone().ok_or(NewCallError::NoSupervisor)?;
+        let supervisor = self.supervisors[shard_of(id)].lock().clone().ok_or(NewCallError::NoSupervisor)?;
         let now = supervise::now();
-        let slot = Arc::new(CallSlot::beginning(keys, ::call::Call::new(id, random::seed(), now), now.mono));
-        let context = CallContext { id, slot: Arc::clone(&slot), here: Arc::clone(self) };
+        let slot = Arc::new(CallSlot::for_new_invite(keys, ::call::Call::new(id, random::seed(), now), now.mono));
+        let context = CallContext { id, slot: Arc::clone(&slot), calls: Arc::clone(self) };
         // The actor's startup never waits, so it is polled inline instead of in a task.
         let begun =
             pin!(unconstrained(ActorRuntime::spawn_linked(None, CallActor, (context, CallStart::Invite), supervisor)));
@@ -293,14 +298,14 @@ impl Calls {
 
     /// Whether the supervisor for this call has started. A restarted node may have its lease before that.
     pub(crate) fn has_supervisor(&self, id: CallId) -> bool {
-        self.shards[shard_of(id)].lock().is_some()
+        self.supervisors[shard_of(id)].lock().is_some()
     }
 
     /// The number of ended calls that hold back their CDR until this node has a lease. Visits every call.
-    pub(crate) fn holding_cdrs(&self) -> usize {
+    pub(crate) fn count_calls_holding_cdrs(&self) -> usize {
         let mut count = 0;
-        self.directory.each(|slot| {
-            let holds = || slot.try_turn().is_none_or(|turn| !turn.memory.held_rows.is_empty());
+        self.directory.for_each_call(|slot| {
+            let holds = || slot.try_lock_for_turn().is_none_or(|turn| !turn.data.held_rows.is_empty());
             count += usize::from(slot.stage() == CallStage::Ended && holds());
         });
         count
@@ -309,17 +314,17 @@ impl Calls {
     /// Starts the actor for a call taken over from a failed node. `alive` is when that node was last known to carry the
     /// call. Returns the call's `slot` as the error if the actor cannot start, or if the call already exists here; the
     /// existing call is left unchanged.
-    pub(crate) fn adopt(
+    pub(crate) fn start_taken_over_call(
         self: &Arc<Self>,
         id: CallId,
         slot: Arc<CallSlot>,
         call: Box<::call::Call>,
         alive: Instant,
     ) -> Result<(), Arc<CallSlot>> {
-        let Some(supervisor) = self.shards[shard_of(id)].lock().clone() else { return Err(slot) };
-        let context = CallContext { id, slot: Arc::clone(&slot), here: Arc::clone(self) };
+        let Some(supervisor) = self.supervisors[shard_of(id)].lock().clone() else { return Err(slot) };
+        let context = CallContext { id, slot: Arc::clone(&slot), calls: Arc::clone(self) };
         let arguments = (context, CallStart::TakeOver { call, alive });
-        let adopted = self.directory.adopt(id, slot.key, || {
+        let adopted = self.directory.insert_existing_call(id, slot.key, || {
             let spawned = ActorRuntime::spawn_linked_instant(None, CallActor, arguments, supervisor);
             spawned.map(|(actor, _)| CallRef { actor, slot: Arc::clone(&slot) })
         });
@@ -331,20 +336,20 @@ impl Calls {
 
     /// Runs `see` with the name and BLF state of each SIP user in a call on this node. Waits for calls that are
     /// processing an input, so use a thread that may block.
-    pub(crate) fn lines(&self, mut see: impl FnMut(BlfUser)) {
-        for (_, call) in (0..self.directory.parts()).flat_map(|part| self.directory.part(part)) {
+    pub(crate) fn for_each_blf_user(&self, mut see: impl FnMut(BlfUser)) {
+        for (_, call) in (0..self.directory.partition_count()).flat_map(|part| self.directory.list_partition(part)) {
             if call.slot.stage() == CallStage::Live && !call.slot.has_left() {
-                let lines = call.slot.turn().lines();
+                let lines = call.slot.lock_for_turn().blf_users();
                 lines.into_iter().for_each(&mut see);
             }
         }
     }
 
     /// Summaries of up to `limit` calls. A call that does not respond in time is omitted.
-    pub async fn show(&self, limit: usize) -> Vec<::call::LiveCallSummary> {
+    pub async fn list_summaries(&self, limit: usize) -> Vec<::call::LiveCallSummary> {
         let mut out = Vec::new();
-        for (_, call) in self.directory.some(limit) {
-            if let Some(summary) = ask(&call).await {
+        for (_, call) in self.directory.list_up_to(limit) {
+            if let Some(summary) = ask_for_summary(&call).await {
                 out.push(summary);
             }
         }
@@ -352,44 +357,44 @@ impl Calls {
     }
 
     /// The current summary of one call.
-    pub async fn show_one(&self, id: CallId) -> Option<::call::LiveCallSummary> {
-        match self.directory.find(id) {
-            Some(call) => ask(call.actor()?).await,
+    pub async fn find_summary(&self, id: CallId) -> Option<::call::LiveCallSummary> {
+        match self.directory.find_call(id) {
+            Some(call) => ask_for_summary(call.actor()?).await,
             None => self.takeover.summarise_postponed(id),
         }
     }
 
     /// The calls of unreachable nodes that this node can neither take over nor declare ended.
     #[must_use]
-    pub fn undecided(&self) -> Vec<CallId> {
+    pub fn list_undecided_calls(&self) -> Vec<CallId> {
         self.takeover.list_undecided_calls()
     }
 
     /// The SIP trace of a local call, if one is kept.
     #[must_use]
-    pub fn ladder(&self, id: CallId) -> Option<DecodedTrace> {
-        self.effects.traces.live(&self.directory.find(id)?.slot().turn().memory.trace)
+    pub fn find_sip_trace(&self, id: CallId) -> Option<DecodedTrace> {
+        self.effects.traces.live(&self.directory.find_call(id)?.slot().lock_for_turn().data.trace)
     }
 
     /// Whether this node controls the call.
     #[must_use]
-    pub fn is_here(&self, id: CallId) -> bool {
-        self.directory.find(id).is_some_and(|place| !place.slot().has_left())
+    pub fn controls_call(&self, id: CallId) -> bool {
+        self.directory.find_call(id).is_some_and(|place| !place.slot().has_left())
     }
 
     /// Ends a call; returns `false` if there is none with this ID.
-    pub fn hangup(self: &Arc<Self>, id: CallId, reason: &'static str) -> bool {
-        self.deliver(id, ::call::Input::Hangup { reason })
+    pub fn hang_up_call(self: &Arc<Self>, id: CallId, reason: &'static str) -> bool {
+        self.deliver_input(id, ::call::Input::Hangup { reason })
             || self.takeover.apply_to_postponed(id, ownership::Input::OperatorHangup)
     }
 
-    /// Like [`Self::hangup`], for a fraud incident. An emergency call continues.
+    /// Like [`Self::hang_up_call`], for a fraud incident. An emergency call continues.
     pub fn end_for_fraud(&self, id: CallId) -> bool {
-        self.deliver(id, ::call::Input::FraudBlock)
+        self.deliver_input(id, ::call::Input::FraudBlock)
     }
 
-    fn deliver(&self, id: CallId, input: ::call::Input) -> bool {
-        let place = self.directory.find(id);
+    fn deliver_input(&self, id: CallId, input: ::call::Input) -> bool {
+        let place = self.directory.find_call(id);
         let call = place.as_ref().and_then(CallDirectoryEntry::actor);
         call.is_some_and(|call| call.cast(CallMessage::Input(Box::new(input))))
     }
@@ -397,20 +402,20 @@ impl Calls {
 
 impl LiveCalls for Calls {
     fn parts(&self) -> usize {
-        self.directory.parts()
+        self.directory.partition_count()
     }
 
     fn each(&self, part: usize, see: &mut dyn FnMut(&mut CallTrace)) {
-        for (_, call) in self.directory.part(part) {
+        for (_, call) in self.directory.list_partition(part) {
             // A call that is processing an input is not idle, so skip it.
-            if let Some(mut turn) = call.slot.try_turn() {
-                see(&mut turn.memory.trace);
+            if let Some(mut turn) = call.slot.try_lock_for_turn() {
+                see(&mut turn.data.trace);
             }
         }
     }
 }
 
-async fn ask(call: &CallRef) -> Option<::call::LiveCallSummary> {
+async fn ask_for_summary(call: &CallRef) -> Option<::call::LiveCallSummary> {
     let (reply, answer) = tokio::sync::oneshot::channel();
     let port: RpcReplyPort<::call::LiveCallSummary> = reply.into();
     if !call.cast(CallMessage::Show(port)) {
@@ -424,33 +429,35 @@ fn shard_of(id: CallId) -> usize {
 }
 
 /// The supervision plan: the timer task and the call supervisors.
-pub(crate) fn plan(here: &Arc<Calls>) -> SupervisorSpec {
+pub(crate) fn supervision_plan(calls: &Arc<Calls>) -> SupervisorSpec {
     let mut children = Vec::new();
-    let shared = Arc::clone(here);
-    children.push(ChildSpec::new("alarms", move |supervisor| supervisor::spawn_clock(Arc::clone(&shared), supervisor)));
-    let shared = Arc::clone(here);
+    let shared = Arc::clone(calls);
+    children.push(ChildSpec::new("alarms", move |supervisor| {
+        supervisor::spawn_timer_task(Arc::clone(&shared), supervisor)
+    }));
+    let shared = Arc::clone(calls);
     children.push(ChildSpec::new("ladders", move |supervisor| {
         let calls: Arc<dyn LiveCalls> = Arc::clone(&shared) as _;
         trace::sweep(Arc::clone(&shared.effects.traces), calls, supervisor)
     }));
     for index in 0..CALL_SUPERVISOR_COUNT {
-        let here = Arc::clone(here);
+        let calls = Arc::clone(calls);
         children.push(ChildSpec::new("calls", move |supervisor| {
-            let here = Arc::clone(&here);
-            async move { supervisor::spawn(here, index, supervisor).await }
+            let calls = Arc::clone(&calls);
+            async move { supervisor::spawn(calls, index, supervisor).await }
         }));
     }
     SupervisorSpec { name: "calls", strategy: RestartStrategy::OneForOne, children }
 }
 
 /// Registers one of the call supervisors, so that new calls can be started under it.
-fn install(calls: &Calls, index: usize, cell: ActorCell) {
-    *calls.shards[index].lock() = Some(cell);
+fn register_supervisor(calls: &Calls, index: usize, cell: ActorCell) {
+    *calls.supervisors[index].lock() = Some(cell);
 }
 
 /// Ends every call for an orderly shutdown; each gets its BYE and its CDR.
 pub(crate) fn hangup_all(calls: &Calls, reason: &'static str) {
-    for (_, call) in calls.directory.some(usize::MAX) {
+    for (_, call) in calls.directory.list_up_to(usize::MAX) {
         call.cast(CallMessage::Input(Box::new(::call::Input::Hangup { reason })));
     }
 }

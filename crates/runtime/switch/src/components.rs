@@ -62,14 +62,14 @@ impl Components {
     /// The captures of REGISTER transactions.
     #[must_use]
     pub fn register_tracer(&self) -> &trace::register::RegisterTracer {
-        &self.calls.effects.outlet.register_tracer
+        &self.calls.effects.sip_sender.register_tracer
     }
 
     /// Queries a lookup server as a call does, through its cache and circuit breaker.
     pub async fn query_lookup(&self, request: ::lookup::Request) -> ::lookup::Outcome {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let reply = move |outcome| drop(sender.send(outcome));
-        match self.calls.effects.lookups.start(request, reply) {
+        match self.calls.effects.lookups.start_lookup(request, reply) {
             Some(outcome) => outcome,
             None => receiver.await.unwrap_or(::lookup::Outcome::Failed(::lookup::Failure::Unreachable)),
         }
@@ -82,7 +82,7 @@ impl Components {
     }
 
     /// The presence and the voice messages of each of these users, from the nodes that respond within a second.
-    pub async fn presence(&self, users: &[Arc<User>]) -> Vec<(messaging::Presence, messaging::MwiSummary)> {
-        self.subscriptions.presence(users).await
+    pub async fn query_presence(&self, users: &[Arc<User>]) -> Vec<(messaging::Presence, messaging::MwiSummary)> {
+        self.subscriptions.query_presence(users).await
     }
 }

@@ -31,7 +31,7 @@ impl CallContextFactory {
 
     /// Stores the call settings once the node has joined its cluster. Later calls, as after a restart of the
     /// supervision tree, have no effect.
-    pub(crate) fn settle(&self, settings: Settings) {
+    pub(crate) fn store_settings(&self, settings: Settings) {
         let _ = self.settings.set(settings);
     }
 
@@ -43,18 +43,18 @@ impl CallContextFactory {
         self.settings.get().expect("set before anything that reads it is started")
     }
 
-    fn of<'v>(&'v self, view: &'v View) -> NodeContext<'v> {
+    fn context_for_view<'v>(&'v self, view: &'v View) -> NodeContext<'v> {
         NodeContext { view, settings: self.settings(), locals: &self.locals }
     }
 
     /// Runs `with` on a call context that has the current configuration tables.
-    pub(crate) fn with<R>(&self, with: impl FnOnce(&NodeContext<'_>) -> R) -> R {
-        with(&self.of(&self.tables.load()))
+    pub(crate) fn with_context<R>(&self, with: impl FnOnce(&NodeContext<'_>) -> R) -> R {
+        with(&self.context_for_view(&self.tables.load()))
     }
 
     /// Runs `with` on a call context, keeping the call on the configuration tables that it first saw (`pinned`) until
     /// it `is_set_up`. Call setup therefore never mixes two revisions of the tables.
-    pub(crate) fn with_pinned<R>(
+    pub(crate) fn with_pinned_context<R>(
         &self,
         pinned: &mut Option<Weak<View>>,
         is_set_up: bool,
@@ -62,27 +62,27 @@ impl CallContextFactory {
     ) -> R {
         if is_set_up {
             *pinned = None;
-            return self.with(with);
+            return self.with_context(with);
         }
         let view = self.tables.load();
         let known = pinned.as_ref();
         // Fast path: the pinned tables are current, which avoids a reference count contended by all cores.
         if known.is_some_and(|known| known.as_ptr() == Arc::as_ptr(&view)) {
-            return with(&self.of(&view));
+            return with(&self.context_for_view(&view));
         }
         let known = known.and_then(Weak::upgrade);
         let view = known.unwrap_or_else(|| {
             *pinned = Some(Arc::downgrade(&view));
             Arc::clone(&view)
         });
-        with(&self.of(&view))
+        with(&self.context_for_view(&view))
     }
 
     /// Restores a call from a checkpoint of the given age.
     ///
     /// # Errors
     /// Fails if the checkpoint has another version.
-    pub(crate) fn restore(&self, checkpoint: &[u8], age: Duration, now: Now) -> Result<Call, Error> {
-        self.with(|context| Call::restore(checkpoint, age, context, now))
+    pub(crate) fn restore_call(&self, checkpoint: &[u8], age: Duration, now: Now) -> Result<Call, Error> {
+        self.with_context(|context| Call::restore(checkpoint, age, context, now))
     }
 }

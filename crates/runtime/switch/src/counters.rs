@@ -54,7 +54,7 @@ impl Default for SipMessageCounters {
 
 impl SipMessageCounters {
     /// Counts a message. `code` is `None` for a request.
-    pub fn count(&self, way: TrafficDirection, method: Method, code: Option<u16>) {
+    pub fn count_message(&self, way: TrafficDirection, method: Method, code: Option<u16>) {
         let row = COUNTED_SIP_METHODS.iter().position(|m| *m == method).unwrap_or(COUNTED_SIP_METHODS.len() - 1);
         let index = ((way as usize) * COUNTED_SIP_METHODS.len() + row) * STATUS_CODE_COUNTER_SLOTS
             + usize::from(code.unwrap_or(0)).min(STATUS_CODE_COUNTER_SLOTS - 1);
@@ -63,18 +63,19 @@ impl SipMessageCounters {
 
     /// Counts a SIP message that we send, reading its method and status from its bytes.
     pub fn count_sent(&self, bytes: &[u8]) {
-        let (method, code) = describe(bytes);
-        self.count(TrafficDirection::Out, method, code);
+        let (method, code) = method_and_status(bytes);
+        self.count_message(TrafficDirection::Out, method, code);
     }
 
     /// Publishes all counts to the recorder.
-    pub fn publish(&self) {
+    pub fn publish_counts(&self) {
         for (index, count) in self.counts.iter().enumerate() {
             let count = count.load(Ordering::Relaxed);
             if count > 0 {
-                let (rest, code) = (index / STATUS_CODE_COUNTER_SLOTS, index % STATUS_CODE_COUNTER_SLOTS);
-                let (way, method) =
-                    (rest / COUNTED_SIP_METHODS.len(), COUNTED_SIP_METHODS[rest % COUNTED_SIP_METHODS.len()]);
+                let rest = index / STATUS_CODE_COUNTER_SLOTS;
+                let code = index % STATUS_CODE_COUNTER_SLOTS;
+                let way = rest / COUNTED_SIP_METHODS.len();
+                let method = COUNTED_SIP_METHODS[rest % COUNTED_SIP_METHODS.len()];
                 let way = if way == 0 { "in" } else { "out" };
                 let method = if method == Method::Other { "other" } else { method.token() };
                 let code = if code == 0 { String::new() } else { code.to_string() };
@@ -86,12 +87,12 @@ impl SipMessageCounters {
 }
 
 /// Counts a rejected message.
-pub(crate) fn reject(reason: &'static str) {
-    rejections(reason).increment(1);
+pub(crate) fn count_rejection(reason: &'static str) {
+    rejection_counter(reason).increment(1);
 }
 
-/// The counter behind [`reject`], for code that must not look it up each time.
-pub(crate) fn rejections(reason: &'static str) -> metrics::Counter {
+/// The counter behind [`count_rejection`], for code that must not look it up each time.
+pub(crate) fn rejection_counter(reason: &'static str) -> metrics::Counter {
     metrics::counter!("tandem_sip_rejected_total", "reason" => reason)
 }
 
@@ -100,7 +101,7 @@ static CSEQ_FINDER: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(b"\r\nCS
 
 /// The method and status code of a SIP message that we built. A CSeq line that we wrote has the canonical form, but one
 /// copied from a request may not.
-fn describe(bytes: &[u8]) -> (Method, Option<u16>) {
+fn method_and_status(bytes: &[u8]) -> (Method, Option<u16>) {
     let word = bytes.split(|b| *b == b' ').next().unwrap_or_default();
     if word != b"SIP/2.0" {
         return (Method::of(word), None);
@@ -109,11 +110,11 @@ fn describe(bytes: &[u8]) -> (Method, Option<u16>) {
         let line = bytes[at + 7..].split(|b| *b == b'\r').next()?;
         line.trim_ascii().rsplit(|b| *b == b' ').next().map(Method::of)
     });
-    (method.unwrap_or(Method::Other), status(bytes))
+    (method.unwrap_or(Method::Other), status_code(bytes))
 }
 
 /// The status code of a response that we built, which is always at the same offset.
-pub(crate) fn status(response: &[u8]) -> Option<u16> {
+pub(crate) fn status_code(response: &[u8]) -> Option<u16> {
     std::str::from_utf8(response.get(8..11)?).ok()?.parse().ok()
 }
 
@@ -131,7 +132,10 @@ mod tests {
 
     #[test]
     fn sent_messages_are_counted_by_method_and_code() {
-        assert_eq!(describe(b"BYE sip:h SIP/2.0\r\n"), (Method::Bye, None));
-        assert_eq!(describe(b"SIP/2.0 180 Ringing\r\nVia: x\r\nCSeq: 1 INVITE\r\n\r\n"), (Method::Invite, Some(180)));
+        assert_eq!(method_and_status(b"BYE sip:h SIP/2.0\r\n"), (Method::Bye, None));
+        assert_eq!(
+            method_and_status(b"SIP/2.0 180 Ringing\r\nVia: x\r\nCSeq: 1 INVITE\r\n\r\n"),
+            (Method::Invite, Some(180))
+        );
     }
 }

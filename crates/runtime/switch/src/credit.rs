@@ -39,9 +39,9 @@ const BUNDLE_TAKEOVER_PROTOCOL: u32 = 16;
 /// A party waiting for credit.
 pub(crate) trait CreditWaiter: Send {
     /// The credit is reserved. Returns the reservation if the waiter is gone.
-    fn granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation>;
+    fn on_granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation>;
     /// The credit was refused.
-    fn refused(self: Box<Self>, why: CreditRefusal);
+    fn on_refused(self: Box<Self>, why: CreditRefusal);
 }
 
 /// The result of a credit request.
@@ -64,17 +64,17 @@ pub struct CreditAllocations {
     wallets: RwLock<FxHashMap<Name, Arc<Wallet>>>,
     /// The accounts whose credit state has a timer pending. This lock is taken while the account's `Wallet` lock is
     /// held.
-    busy: Mutex<FxHashMap<Name, Arc<Wallet>>>,
+    wallets_with_timers: Mutex<FxHashMap<Name, Arc<Wallet>>>,
     /// The credit requests waiting to be submitted to the ledger.
     requests: Mutex<Vec<(Arc<Wallet>, CreditRequest)>>,
     wake: Notify,
-    begun: CreditAttemptCounters,
+    attempt_counters: CreditAttemptCounters,
 }
 
 /// Counts chargeable attempts by whether credit was available locally or had to be requested.
 struct CreditAttemptCounters {
-    kept: Counter,
-    asked: Counter,
+    served_locally: Counter,
+    sent_to_ledger: Counter,
 }
 
 /// This node's credit state for one account or [bundle](ledger::bundle_book).
@@ -84,13 +84,13 @@ struct Wallet {
 }
 
 struct WalletState {
-    member: NodeCredit,
+    node_credit: NodeCredit,
     row: Arc<Account>,
     calendar: Calendar,
-    /// The last result of [`CreditAllocations::today`].
+    /// The last result of [`CreditAllocations::current_day`].
     today: Day,
     waiting: FxHashMap<CreditWaitTicket, Box<dyn CreditWaiter>>,
-    /// Whether the account is listed in [`CreditAllocations::busy`] as having a timer pending.
+    /// Whether the account is listed in [`CreditAllocations::wallets_with_timers`] as having a timer pending.
     is_busy: bool,
 }
 
@@ -113,12 +113,12 @@ impl CreditAllocations {
             cluster,
             run: OnceLock::new(),
             wallets: RwLock::default(),
-            busy: Mutex::default(),
+            wallets_with_timers: Mutex::default(),
             requests: Mutex::default(),
             wake: Notify::new(),
-            begun: CreditAttemptCounters {
-                kept: counter!("tandem_credit_attempts_total", "money" => "kept"),
-                asked: counter!("tandem_credit_attempts_total", "money" => "asked"),
+            attempt_counters: CreditAttemptCounters {
+                served_locally: counter!("tandem_credit_attempts_total", "money" => "kept"),
+                sent_to_ledger: counter!("tandem_credit_attempts_total", "money" => "asked"),
             },
         }
     }
@@ -126,47 +126,48 @@ impl CreditAllocations {
     /// The ID by which the ledger knows this process of the node; `None` until the node has joined its cluster. It
     /// stays the same if the node rejoins, because the process's calls and their charges continue.
     #[must_use]
-    pub fn run(&self) -> Option<NodeRun> {
-        let node = self.cluster.me();
+    pub fn node_run(&self) -> Option<NodeRun> {
+        let node = self.cluster.own_node_id();
         (node > 0).then(|| *self.run.get_or_init(|| self.tables.books().next_run(node, supervise::now().wall)))
     }
 
     /// The row of a book's account, if the account is subject to credit control.
-    fn held(&self, book: &str) -> Option<Arc<Account>> {
+    fn credit_controlled_account(&self, book: &str) -> Option<Arc<Account>> {
         let account = BundleBookName::named(book).map_or(book, |bundle| bundle.account);
         self.tables.load().account(account).filter(|row| CreditTerms::may_hold(row)).map(Arc::clone)
     }
 
     /// The account's current day. The ledger's day never goes back, so a new one is checked against the other clocks.
-    fn today(&self, state: &mut WalletState, now: Now) -> Day {
+    fn current_day(&self, state: &mut WalletState, now: Now) -> Day {
         if state.calendar.day(now.wall) != state.today {
             state.today = state.calendar.day(self.cluster.corrected_time(now.wall));
         }
         state.today
     }
 
-    fn all_support(&self, protocol: u32) -> bool {
+    fn all_members_support(&self, protocol: u32) -> bool {
         self.tables.cluster().members().values().all(|member| member.protocol >= protocol)
     }
 
     /// Whether a bundle is worth asking for `seconds`. Without this, each call on a spent bundle would wait for Raft.
-    fn may_cover(&self, row: &Account, bundle: BundleBookName<'_>, seconds: Money) -> bool {
+    fn may_bundle_cover(&self, row: &Account, bundle: BundleBookName<'_>, seconds: Money) -> bool {
         let today = Calendar::of(row.timezone.as_deref()).day(supervise::now().wall);
         let ledger = self.tables.ledger();
         ledger.bundle_left(row, bundle) >= seconds && ledger.may_use_bundles(row, today)
     }
 
     /// This node's credit state for an account or one of its bundles; `None` if there is no ledger to track it.
-    fn wallet(&self, book: &str, row: &Arc<Account>) -> Option<Arc<Wallet>> {
+    fn find_wallet(&self, book: &str, row: &Arc<Account>) -> Option<Arc<Wallet>> {
         let bundle = BundleBookName::named(book);
         // This also covers a member that has since been downgraded.
-        if self.tables.keeps_ledger().is_err() || bundle.is_some() && !self.all_support(BUNDLE_LEDGER_PROTOCOL) {
+        if self.tables.keeps_ledger().is_err() || bundle.is_some() && !self.all_members_support(BUNDLE_LEDGER_PROTOCOL)
+        {
             return None;
         }
         if let Some(wallet) = self.wallets.read().get(book) {
             return Some(Arc::clone(wallet));
         }
-        let run = self.run()?;
+        let run = self.node_run()?;
         let terms = self.tables.ledger().terms(row, book);
         let mut wallets = self.wallets.write();
         if let Some(bundle) = bundle {
@@ -174,7 +175,7 @@ impl CreditAllocations {
         }
         let wallet = wallets.entry(book.into()).or_insert_with(|| {
             let state = WalletState {
-                member: NodeCredit::new(run, terms, trusts(book, row)),
+                node_credit: NodeCredit::new(run, terms, continues_without_ledger(book, row)),
                 row: Arc::clone(row),
                 calendar: Calendar::of(row.timezone.as_deref()),
                 today: Day::default(),
@@ -188,30 +189,30 @@ impl CreditAllocations {
 
     /// Reserves credit for an account, locally if possible. Otherwise it requests more from the ledger, and `wait`
     /// creates the waiter to notify.
-    pub(crate) fn reserve(
+    pub(crate) fn reserve_credit(
         &self,
         account: &str,
         want: ReservationRequest,
         wait: impl FnOnce() -> Box<dyn CreditWaiter>,
     ) -> CreditReserveOutcome {
         let account = book_of(account);
-        let Some(row) = self.held(account) else { return CreditReserveOutcome::Uncounted };
-        let wallet = self.wallet(account, &row);
+        let Some(row) = self.credit_controlled_account(account) else { return CreditReserveOutcome::Uncounted };
+        let wallet = self.find_wallet(account, &row);
         if BundleBookName::named(account)
-            .is_some_and(|bundle| wallet.is_none() || !self.may_cover(&row, bundle, want.least))
+            .is_some_and(|bundle| wallet.is_none() || !self.may_bundle_cover(&row, bundle, want.least))
         {
             return CreditReserveOutcome::Refused(CreditRefusal::Empty);
         }
         let Some(wallet) = wallet else { return CreditReserveOutcome::Uncounted };
         let now = supervise::now();
-        self.work(&wallet, now, |state| {
-            self.follow(account, state, &row, now);
-            if state.member.sequence() == 0 {
+        self.with_wallet_state(&wallet, now, |state| {
+            self.reload_if_account_changed(account, state, &row, now);
+            if state.node_credit.sequence() == 0 {
                 // The size of the first request depends on the free credit.
-                self.refresh(account, state, now);
+                self.read_account_and_balance(account, state, now);
             }
-            let day = self.today(state, now);
-            match state.member.reserve(now.mono, day, want) {
+            let day = self.current_day(state, now);
+            match state.node_credit.reserve(now.mono, day, want) {
                 ReservationResult::Taken(reservation) => CreditReserveOutcome::Now(reservation),
                 ReservationResult::Refused(why) => CreditReserveOutcome::Refused(why),
                 ReservationResult::Ask(ticket) => {
@@ -224,72 +225,76 @@ impl CreditAllocations {
 
     /// Records the credit that a call taken over from another node had reserved from `account`, and returns the
     /// reservation. `inherited` is the node, if it has failed, and what the call had spent there.
-    pub(crate) fn adopt(
+    pub(crate) fn adopt_reservation(
         &self,
         account: &str,
         amount: BalanceAndDailyAmounts,
         inherited: Option<(u64, BalanceAndDailyAmounts)>,
     ) -> Reservation {
         let account = book_of(account);
-        let Some(wallet) = self.held(account).and_then(|row| self.wallet(account, &row)) else {
+        let Some(wallet) = self.credit_controlled_account(account).and_then(|row| self.find_wallet(account, &row))
+        else {
             return Reservation::default();
         };
         let inherited = inherited.filter(|(_, spent)| {
-            *spent != BalanceAndDailyAmounts::default() && self.all_support(BUNDLE_LEDGER_PROTOCOL)
+            *spent != BalanceAndDailyAmounts::default() && self.all_members_support(BUNDLE_LEDGER_PROTOCOL)
         });
         let now = supervise::now();
-        self.work(&wallet, now, |state| {
-            let day = self.today(state, now);
+        self.with_wallet_state(&wallet, now, |state| {
+            let day = self.current_day(state, now);
             if let Some((node, spent)) = inherited {
-                state.member.inherit(node, spent);
+                state.node_credit.inherit(node, spent);
             }
-            state.member.adopt(now.mono, day, amount)
+            state.node_credit.adopt(now.mono, day, amount)
         })
     }
 
     /// Ends a call's credit reservation (`reservation`): `cost` counts as spent, and the rest is released.
-    pub(crate) fn release(&self, account: &str, reservation: Reservation, cost: Money) {
+    pub(crate) fn release_reservation(&self, account: &str, reservation: Reservation, cost: Money) {
         if reservation == Reservation::default() && cost == Money::ZERO {
             return;
         }
         let account = book_of(account);
         let known = self.wallets.read().get(account).map(Arc::clone);
-        let Some(wallet) = known.or_else(|| self.wallet(account, &self.held(account)?)) else { return };
+        let Some(wallet) = known.or_else(|| self.find_wallet(account, &self.credit_controlled_account(account)?))
+        else {
+            return;
+        };
         let now = supervise::now();
-        self.work(&wallet, now, |state| {
-            let day = self.today(state, now);
-            state.member.release(now.mono, day, reservation, cost);
+        self.with_wallet_state(&wallet, now, |state| {
+            let day = self.current_day(state, now);
+            state.node_credit.release(now.mono, day, reservation, cost);
         });
     }
 
     /// Ends the reservation of a call that leaves this node without a CDR.
-    fn surrender(&self, account: &str, reservation: Reservation) {
+    fn surrender_reservation(&self, account: &str, reservation: Reservation) {
         let Some(wallet) = self.wallets.read().get(book_of(account)).map(Arc::clone) else { return };
         let now = supervise::now();
-        self.work(&wallet, now, |state| {
-            let day = self.today(state, now);
-            state.member.surrender(now.mono, day, reservation);
+        self.with_wallet_state(&wallet, now, |state| {
+            let day = self.current_day(state, now);
+            state.node_credit.surrender(now.mono, day, reservation);
         });
     }
 
     /// Whether calls taken over from other nodes have credit reservations here that are not yet recorded in the ledger.
-    fn owes(&self) -> bool {
+    fn has_unreported_takeover_credit(&self) -> bool {
         let wallets: Vec<Arc<Wallet>> = self.wallets.read().values().map(Arc::clone).collect();
-        wallets.iter().any(|wallet| wallet.state.lock().member.owes())
+        wallets.iter().any(|wallet| wallet.state.lock().node_credit.owes())
     }
 
     /// Reloads an account's credit state if `row` differs from the account row that it is based on, so that a lowered
     /// limit applies to the very next reservation.
-    fn follow(&self, book: &str, state: &mut WalletState, row: &Arc<Account>, now: Now) {
+    fn reload_if_account_changed(&self, book: &str, state: &mut WalletState, row: &Arc<Account>, now: Now) {
         if !Arc::ptr_eq(&state.row, row) {
-            self.refresh(book, state, now);
+            self.read_account_and_balance(book, state, now);
         }
     }
 
     /// Reads the account's row and balance. Both are read under the account's credit lock, so an older state never
     /// overwrites a newer one.
-    fn refresh(&self, book: &str, state: &mut WalletState, now: Now) {
-        let Some(run) = self.run() else { return };
+    fn read_account_and_balance(&self, book: &str, state: &mut WalletState, now: Now) {
+        let Some(run) = self.node_run() else { return };
         let row = self.tables.load().account(&state.row.name).map(Arc::clone);
         if let Some(row) = row.as_ref().filter(|row| !Arc::ptr_eq(&state.row, row)) {
             state.calendar = Calendar::of(row.timezone.as_deref());
@@ -300,70 +305,71 @@ impl CreditAllocations {
             let ledger = self.tables.ledger();
             (row.map(|row| ledger.terms(&row, book)).unwrap_or_default(), ledger.standing(&state.row, book, run))
         };
-        state.member.hold_to(now.mono, terms, trusts(book, &state.row));
-        state.member.read(now.mono, &standing);
+        state.node_credit.hold_to(now.mono, terms, continues_without_ledger(book, &state.row));
+        state.node_credit.read(now.mono, &standing);
     }
 
     /// Runs `work` on an account's credit state, then performs the resulting actions after releasing its lock.
-    fn work<R>(&self, wallet: &Arc<Wallet>, now: Now, work: impl FnOnce(&mut WalletState) -> R) -> R {
-        let (result, todo) = {
+    fn with_wallet_state<R>(&self, wallet: &Arc<Wallet>, now: Now, work: impl FnOnce(&mut WalletState) -> R) -> R {
+        let (result, actions) = {
             let mut state = wallet.state.lock();
             let result = work(&mut state);
-            let todo = state.todo();
-            if let Some(is_busy) = todo.is_busy {
-                let mut busy = self.busy.lock();
+            let actions = state.collect_actions();
+            if let Some(is_busy) = actions.is_busy {
+                let mut busy = self.wallets_with_timers.lock();
                 match is_busy {
                     true => busy.insert(wallet.name.clone(), Arc::clone(wallet)),
                     false => busy.remove(&wallet.name),
                 };
             }
-            (result, todo)
+            (result, actions)
         };
-        self.follow_up(wallet, now, todo);
+        self.perform_actions(wallet, now, actions);
         result
     }
 
-    fn follow_up(&self, wallet: &Arc<Wallet>, now: Now, todo: CreditActions) {
-        if todo.is_busy == Some(true) || !todo.requests.is_empty() {
-            self.requests.lock().extend(todo.requests.into_iter().map(|request| (Arc::clone(wallet), request)));
+    fn perform_actions(&self, wallet: &Arc<Wallet>, now: Now, actions: CreditActions) {
+        if actions.is_busy == Some(true) || !actions.requests.is_empty() {
+            self.requests.lock().extend(actions.requests.into_iter().map(|request| (Arc::clone(wallet), request)));
             self.wake.notify_one();
         }
-        let gone = todo.granted.into_iter().filter_map(|(waiter, reservation)| waiter.granted(reservation));
-        let gone: Vec<Reservation> = gone.chain(todo.unclaimed).collect();
-        for (waiter, why) in todo.denied {
-            waiter.refused(why);
+        let gone = actions.granted.into_iter().filter_map(|(waiter, reservation)| waiter.on_granted(reservation));
+        let gone: Vec<Reservation> = gone.chain(actions.unclaimed).collect();
+        for (waiter, why) in actions.denied {
+            waiter.on_refused(why);
         }
         if !gone.is_empty() {
-            self.work(wallet, now, |state| {
-                let day = self.today(state, now);
-                gone.into_iter().for_each(|reservation| state.member.release(now.mono, day, reservation, Money::ZERO));
+            self.with_wallet_state(wallet, now, |state| {
+                let day = self.current_day(state, now);
+                gone.into_iter()
+                    .for_each(|reservation| state.node_credit.release(now.mono, day, reservation, Money::ZERO));
             });
         }
     }
 }
 
 /// Whether an account's calls continue while the ledger is unreachable. They then count against its balance.
-fn trusts(book: &str, row: &Account) -> bool {
+fn continues_without_ledger(book: &str, row: &Account) -> bool {
     row.without_ledger == WithoutLedger::Allow && *row.name == *book
 }
 
 impl WalletState {
-    fn todo(&mut self) -> CreditActions {
-        let mut todo = CreditActions::default();
-        while let Some(effect) = self.member.poll_effect() {
+    fn collect_actions(&mut self) -> CreditActions {
+        let mut actions = CreditActions::default();
+        while let Some(effect) = self.node_credit.poll_effect() {
             match effect {
-                Effect::Enter(request) => todo.requests.push(request),
+                Effect::Enter(request) => actions.requests.push(request),
                 Effect::Granted(ticket, reservation) => match self.waiting.remove(&ticket) {
-                    Some(waiter) => todo.granted.push((waiter, reservation)),
-                    None => todo.unclaimed.push(reservation),
+                    Some(waiter) => actions.granted.push((waiter, reservation)),
+                    None => actions.unclaimed.push(reservation),
                 },
                 Effect::Denied(ticket, why) => {
-                    todo.denied.extend(self.waiting.remove(&ticket).map(|waiter| (waiter, why)));
+                    actions.denied.extend(self.waiting.remove(&ticket).map(|waiter| (waiter, why)));
                 }
             }
         }
-        let is_busy = self.member.poll_timeout().is_some();
-        todo.is_busy = (std::mem::replace(&mut self.is_busy, is_busy) != is_busy).then_some(is_busy);
-        todo
+        let is_busy = self.node_credit.poll_timeout().is_some();
+        actions.is_busy = (std::mem::replace(&mut self.is_busy, is_busy) != is_busy).then_some(is_busy);
+        actions
     }
 }

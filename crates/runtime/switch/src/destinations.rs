@@ -39,28 +39,28 @@ impl DestinationAddressGuard {
         let seen = if is_response || flow.connection != 0 { flow.remote.ip() } else { flow.local.ip() };
         let is_permitted = self.sip.permits(flow.remote, Some(seen))
             || self.sip.permits(flow.remote, Some(flow.remote.ip()))
-                && view().trunks().any(|trunk| names(trunk, flow.remote));
-        counted(is_permitted, "sip")
+                && view().trunks().any(|trunk| is_configured_address(trunk, flow.remote));
+        count_if_refused(is_permitted, "sip")
     }
 
     /// Whether the service of a stream may be contacted at `to`. A loopback address requires that the URL
     /// `names_this_machine`, because a DNS answer is not the operator's decision. A refusal is counted.
     pub(crate) fn permits_service(&self, to: SocketAddr, names_this_machine: bool) -> bool {
-        counted(self.media.permits(to, names_this_machine.then_some(Ipv4Addr::LOCALHOST.into())), "stream")
+        count_if_refused(self.media.permits(to, names_this_machine.then_some(Ipv4Addr::LOCALHOST.into())), "stream")
     }
 
     /// Whether RTP may be sent to this port and RTCP to the next, for a party whose SIP comes from `host`. A refusal is
     /// counted.
     pub(crate) fn permits_media(&self, (ip, port): (IpAddr, u16), host: Option<IpAddr>) -> bool {
         let ports = [port, port.saturating_add(1)];
-        counted(ports.into_iter().all(|port| self.media.permits((ip, port).into(), host)), "media")
+        count_if_refused(ports.into_iter().all(|port| self.media.permits((ip, port).into(), host)), "media")
     }
 
     /// Removes forbidden addresses from a party's SDP parameters. Its media then goes to the source address of its SIP,
     /// as for a party behind NAT.
-    pub(crate) fn restrict(&self, update: &mut StreamSdpUpdate) {
+    pub(crate) fn remove_forbidden_addresses(&self, update: &mut StreamSdpUpdate) {
         let host = update.host;
-        update.rtcp = update.rtcp.filter(|rtcp| counted(self.media.permits(*rtcp, host), "media"));
+        update.rtcp = update.rtcp.filter(|rtcp| count_if_refused(self.media.permits(*rtcp, host), "media"));
         let (named, port) = match update.remote {
             RemoteAddress::At(named) => (Some(named), named.port()),
             RemoteAddress::Unknown { port, .. } => (None, port),
@@ -80,7 +80,7 @@ impl DestinationAddressGuard {
 
 /// Whether the address `to` is explicitly configured on `trunk`: as a gateway, proxy or registrar, or as a single-host
 /// source address that the provider has set.
-fn names(trunk: &Trunk, to: SocketAddr) -> bool {
+fn is_configured_address(trunk: &Trunk, to: SocketAddr) -> bool {
     let gateways = crate::hops::first_hops(trunk);
     let is_gateway = |gateway: schema::Gateway| {
         let (host, port) = gateway.host_port();
@@ -88,11 +88,11 @@ fn names(trunk: &Trunk, to: SocketAddr) -> bool {
         is_host && port.map_or(matches!(to.port(), 5060 | 5061), |port| port == to.port())
     };
     let mut sources = trunk.ingress.iter().flat_map(schema::Ingress::verified);
-    gateways.chain(crate::hops::registrar(trunk)).any(is_gateway)
+    gateways.chain(crate::hops::registrar_as_gateway(trunk)).any(is_gateway)
         || sources.any(|block| block.network() == to.ip() && block.length() >= if to.is_ipv4() { 32 } else { 128 })
 }
 
-fn counted(is_permitted: bool, kind: &'static str) -> bool {
+fn count_if_refused(is_permitted: bool, kind: &'static str) -> bool {
     if !is_permitted {
         metrics::counter!("tandem_destinations_refused_total", "kind" => kind).increment(1);
     }
@@ -118,14 +118,15 @@ mod tests {
         let mut update =
             StreamSdpUpdate { host: host.parse().ok(), ..StreamSdpUpdate::new(0, Side::A, Some(at(named))) };
         update.rtcp = Some(at("169.254.7.7:80"));
-        guard.restrict(&mut update);
+        guard.remove_forbidden_addresses(&mut update);
         assert_eq!(update.rtcp, None);
         update.remote
     }
 
     #[test]
     fn a_forbidden_media_address_is_replaced_by_the_source_of_the_sip() {
-        let (guard, peer) = (guard("192.0.2.1:5060"), "198.51.100.7");
+        let guard = guard("192.0.2.1:5060");
+        let peer = "198.51.100.7";
         for named in ["127.0.0.1:4000", "169.254.7.7:4000", "192.0.2.1:5060", "192.0.2.1:5059"] {
             assert_eq!(restricted(&guard, named, peer), RemoteAddress::Unknown { host: None, port: at(named).port() });
         }

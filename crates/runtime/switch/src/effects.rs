@@ -38,7 +38,7 @@ use trace::{CallTrace, NodeTracer};
 
 /// The executor of call effects, with the components it needs.
 pub(crate) struct CallEffectExecutor {
-    pub(crate) outlet: Arc<SipSender>,
+    pub(crate) sip_sender: Arc<SipSender>,
     pub(crate) trunks: Arc<Trunks>,
     pub(crate) registrar: Arc<Registrar>,
     pub(crate) media: MediaRelayControl,
@@ -98,7 +98,7 @@ pub(crate) enum AdmissionStage {
 pub struct AdmissionResult {
     pub(crate) purpose: ChannelPurpose,
     /// The resource that the call waited for. It has already acquired all earlier ones.
-    pub(crate) step: AdmissionStage,
+    pub(crate) stage: AdmissionStage,
     pub(crate) result: Result<(), ChannelRefusal>,
 }
 
@@ -121,31 +121,42 @@ struct CallAwaitingChannel {
 }
 
 impl CallAwaitingChannel {
-    fn notify(call: &CallRef, purpose: ChannelPurpose, trunk: &str, result: Result<(), ChannelRefusal>) -> bool {
-        let step =
+    fn send_admission_result(
+        call: &CallRef,
+        purpose: ChannelPurpose,
+        trunk: &str,
+        result: Result<(), ChannelRefusal>,
+    ) -> bool {
+        let stage =
             if PoolKind::parse(trunk).is_some() { AdmissionStage::Pool(trunk.into()) } else { AdmissionStage::Channel };
-        let waited = AdmissionResult { purpose, step, result };
+        let waited = AdmissionResult { purpose, stage, result };
         call.cast(CallMessage::Channel(Box::new(waited)))
     }
 }
 
 impl ChannelWaiter for CallAwaitingChannel {
-    fn granted(self: Box<Self>, trunk: &Arc<str>) -> bool {
+    fn on_granted(self: Box<Self>, trunk: &Arc<str>) -> bool {
         let Self { call, purpose } = *self;
         // Record it before notifying the call, so that it is released if the call is removed.
-        call.slot.took(trunk) && (Self::notify(&call, purpose, trunk, Ok(())) || !call.slot.gave(trunk))
+        call.slot.add_channel(trunk)
+            && (Self::send_admission_result(&call, purpose, trunk, Ok(())) || !call.slot.remove_channel(trunk))
     }
 
-    fn refused(self: Box<Self>, trunk: &Arc<str>, why: ChannelRefusal) {
-        Self::notify(&self.call, self.purpose, trunk, Err(why));
+    fn on_refused(self: Box<Self>, trunk: &Arc<str>, why: ChannelRefusal) {
+        Self::send_admission_result(&self.call, self.purpose, trunk, Err(why));
     }
+}
+
+/// Counts a request that was refused because its call has too many transactions.
+fn count_full_transaction_table() {
+    metrics::counter!("tandem_queue_full_total", "queue" => "transactions").increment(1);
 }
 
 impl CallEffectExecutor {
     /// Executes one effect of a call.
     ///
     /// A call without an actor has ended and holds nothing; any resource it still requests is refused.
-    pub(crate) fn perform(
+    pub(crate) fn perform_effect(
         self: &Arc<Self>,
         id: CallId,
         (slot, trace): (&Arc<CallSlot>, &mut CallTrace),
@@ -155,12 +166,14 @@ impl CallEffectExecutor {
         effect: Effect,
     ) -> EffectOutcome {
         match effect {
-            Effect::Send { bytes, to, mark, outline } => self.send(id, trace, now, (bytes, outline), &to, mark),
-            Effect::AcquireIngress { from } => match me(slot, actor) {
-                Some(me) => self.admit(&me, &from, now),
+            Effect::Send { bytes, to, mark, outline: summary } => {
+                self.send_sip_message(id, trace, now, (bytes, summary), &to, mark)
+            }
+            Effect::AcquireIngress { from } => match call_ref_of(slot, actor) {
+                Some(me) => self.acquire_ingress(&me, &from, now),
                 None => EffectOutcome::Answer(Input::Admitted(Err(ChannelRefusal::Gone))),
             },
-            Effect::AcquireEgress { attempt, target, seed, flags, payers, wants } => match me(slot, actor) {
+            Effect::AcquireEgress { attempt, target, seed, flags, payers, wants } => match call_ref_of(slot, actor) {
                 Some(me) => {
                     let pools = call.pools_for(attempt).cloned().collect();
                     let purpose = ChannelPurpose::Egress { attempt, target, seed, flags, payers, pools, wants };
@@ -168,121 +181,139 @@ impl CallEffectExecutor {
                 }
                 None => EffectOutcome::Answer(Input::EgressAcquired { attempt, result: Err(ChannelRefusal::Gone) }),
             },
-            Effect::Watch { attempt, leg } => self.done(|| {
-                slot.set_watched();
-                self.fraud.attempted(now.mono, (id, attempt), leg);
+            Effect::Watch { attempt, leg } => self.run_and_continue(|| {
+                slot.set_watched_for_fraud();
+                self.fraud.report_attempt(now.mono, (id, attempt), leg);
             }),
-            Effect::Delivered(delivery) => self.done(|| self.deliveries.remember(now.mono, delivery)),
-            Effect::CheckDelivery(delivery) => self.check_delivery(me(slot, actor), now, delivery),
-            Effect::Inquire { id, inquiry } => self.inquire(me(slot, actor), id, *inquiry),
-            Effect::ExpectCallback { caller, period } => {
-                self.done(|| self.callbacks.expect(&self.outlet.cluster, now.mono, caller, period))
+            Effect::Delivered(delivery) => {
+                self.run_and_continue(|| self.deliveries.remember_delivery(now.mono, delivery))
             }
-            Effect::ListReservations { attempt } => EffectOutcome::Answer(attempt_reservations(slot, attempt)),
-            Effect::Reserve { attempt, wants } => self.reserve(slot, me(slot, actor), attempt, &wants),
-            Effect::AwaitReconnect(absent) => self.done(|| {
-                if let Some(me) = me(slot, actor) {
-                    self.seek(me, *absent);
-                }
+            Effect::CheckDelivery(delivery) => self.check_delivery(call_ref_of(slot, actor), now, delivery),
+            Effect::Inquire { id, inquiry } => self.start_inquiry(call_ref_of(slot, actor), id, *inquiry),
+            Effect::ExpectCallback { caller, period } => self.run_and_continue(|| {
+                self.callbacks.expect_callback(&self.sip_sender.cluster, now.mono, caller, period)
             }),
-            Effect::ReleaseIngress { from } => self.done(|| self.leave(slot, &from, true)),
-            Effect::ReleaseEgress { target } => self.done(|| self.leave(slot, &target, false)),
+            Effect::ListReservations { attempt } => EffectOutcome::Answer(attempt_reservations(slot, attempt)),
+            Effect::Reserve { attempt, wants } => {
+                self.extend_leg_reservation(slot, call_ref_of(slot, actor), attempt, &wants)
+            }
+            Effect::AwaitReconnect(absent) => {
+                self.run_and_continue(|| self.watch_for_reregistration(call_ref_of(slot, actor), *absent))
+            }
+            Effect::ReleaseIngress { from } => self.run_and_continue(|| self.release_leg_channel(slot, &from, true)),
+            Effect::ReleaseEgress { target } => {
+                self.run_and_continue(|| self.release_leg_channel(slot, &target, false))
+            }
             Effect::Outcome { trunk, gateway, outcome } => {
                 self.traces.learnt(trace, now, (&trunk, &gateway), outcome);
-                self.done(|| self.trunks.outcome(&trunk, &gateway, outcome, now.mono))
+                self.run_and_continue(|| self.trunks.record_gateway_outcome(&trunk, &gateway, outcome, now.mono))
             }
-            Effect::Anchor { ports } => {
-                let tap = || self.traces.hep().and_then(|hep| hep.tap(id, trace.correlation()));
-                let given = me(slot, actor).and_then(|me| self.media.anchor(id, &me, &ports, call.is_emergency(), tap));
-                EffectOutcome::Answer(Input::Anchored(given))
+            Effect::Anchor { ports } => self.allocate_relay_ports(id, call_ref_of(slot, actor), trace, call, &ports),
+            Effect::UpdateMedia(update) => self.run_and_continue(|| self.media.update_media(slot, &update)),
+            Effect::Engine(request) => self.run_and_continue(|| self.media.command_engine(slot, *request)),
+            Effect::Voicemail(request) => {
+                self.run_and_continue(|| self.media.send_mailbox_request(slot, call_ref_of(slot, actor), *request))
             }
-            Effect::UpdateMedia(update) => self.done(|| self.media.update_media(slot, &update)),
-            Effect::Engine(request) => self.done(|| self.media.command_engine(slot, *request)),
-            Effect::Voicemail(request) => self.done(|| self.media.ask_mailbox(slot, me(slot, actor), *request)),
-            Effect::StartRecording { accounts } => {
-                self.done(|| me(slot, actor).map_or((), |me| self.media.record(id, me, accounts)))
+            Effect::StartRecording { accounts } => self.run_and_continue(|| {
+                call_ref_of(slot, actor).map_or((), |me| self.media.start_recording(id, me, accounts))
+            }),
+            Effect::Siprec(request) => self.execute_siprec_request(call_ref_of(slot, actor), now, *request),
+            Effect::Stream(request) => {
+                self.run_and_continue(|| self.streams.execute_request(id, call_ref_of(slot, actor), *request))
             }
-            Effect::Siprec(request) => self.siprec(me(slot, actor), now, *request),
-            Effect::Stream(request) => self.done(|| self.streams.perform(id, me(slot, actor), *request)),
-            Effect::FreeMedia => match self.media.free(slot) {
-                // The result follows when the worker has closed the session.
-                true => EffectOutcome::Done,
-                false => EffectOutcome::Answer(Input::MediaFreed(Box::default())),
-            },
+            // The result follows when the worker has closed the session.
+            Effect::FreeMedia if self.media.release_ports(slot) => EffectOutcome::Done,
+            Effect::FreeMedia => EffectOutcome::Answer(Input::MediaFreed(Box::default())),
             Effect::Record(record) => {
-                check_stored(self.records.put(&record));
-                self.done(|| self.account((slot, trace), now, &record))
+                check_stored(self.records.store_cdr(&record));
+                self.run_and_continue(|| self.apply_cdr_operation((slot, trace), now, &record))
             }
-            Effect::Event(MetricEvent::TooManyTransactions) => {
-                metrics::counter!("tandem_queue_full_total", "queue" => "transactions").increment(1);
-                EffectOutcome::Done
-            }
-            Effect::Event(event) => self.done(|| self.on_call_event(slot, &event)),
+            Effect::Event(MetricEvent::TooManyTransactions) => self.run_and_continue(count_full_transaction_table),
+            Effect::Event(event) => self.run_and_continue(|| self.on_call_event(slot, &event)),
             Effect::ActionEnded(action) => {
-                self.done(|| self.feed.report(|| [EventReport::Action(id, action, now.wall)]))
+                self.run_and_continue(|| self.feed.queue_reports(|| [EventReport::Action(id, action, now.wall)]))
             }
-            Effect::Note(note) => self.done(|| self.traces.decided(trace, now, note)),
+            Effect::Note(note) => self.run_and_continue(|| self.traces.decided(trace, now, note)),
             // These are handled by the calling code.
             Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Visit(_) | Effect::Ended => EffectOutcome::Done,
         }
     }
 
+    fn allocate_relay_ports(
+        &self,
+        id: CallId,
+        me: Option<CallRef>,
+        trace: &CallTrace,
+        call: &::call::Call,
+        ports: &::call::effect::RelayPortRequests,
+    ) -> EffectOutcome {
+        let tap = || self.traces.hep().and_then(|hep| hep.tap(id, trace.correlation()));
+        let addresses = me.and_then(|me| self.media.allocate_ports(id, &me, ports, call.is_emergency(), tap));
+        EffectOutcome::Answer(Input::Anchored(addresses))
+    }
+
     /// Counts an event, and tells the relay of those that change how it judges the audio.
     fn on_call_event(&self, slot: &CallSlot, event: &MetricEvent) {
         if matches!(event, MetricEvent::Answered { direction: TrunkDirection::Ingress, .. }) {
-            self.media.watch(slot);
+            self.media.start_audio_monitoring(slot);
         } else if matches!(event, MetricEvent::Transferring) {
-            self.media.measure(slot);
+            self.media.request_statistics(slot);
         } else if let MetricEvent::Transferred { side } = event {
-            self.media.transfer(slot, *side);
+            self.media.restart_statistics(slot, *side);
         }
-        self.trunks.count(event);
+        self.trunks.count_call_event(event);
     }
 
-    fn done(&self, act: impl FnOnce()) -> EffectOutcome {
+    fn run_and_continue(&self, act: impl FnOnce()) -> EffectOutcome {
         act();
         EffectOutcome::Done
     }
 
     /// Applies a CDR operation to the call's SIP trace, the trunk statistics, the event log and the call's credit.
-    pub(crate) fn account(&self, (slot, trace): (&CallSlot, &mut CallTrace), now: Now, record: &CdrOperation) {
+    pub(crate) fn apply_cdr_operation(
+        &self,
+        (slot, trace): (&CallSlot, &mut CallTrace),
+        now: Now,
+        record: &CdrOperation,
+    ) {
         self.traces.recorded(trace, now, record);
-        self.trunks.measure(record);
-        self.trunks.observe_route(now.wall, record);
-        self.trunks.outages.observe(now.wall, record);
-        self.trunks.emergency_calls.observe(record, || self.trunks.view());
+        self.trunks.count_attempt_quality(record);
+        self.trunks.observe_route_health(now.wall, record);
+        self.trunks.outages.observe_cdr(now.wall, record);
+        self.trunks.emergency_calls.observe_cdr(record, || self.trunks.view());
         if let CdrOperation::Open(row) = record {
-            self.feed.report(|| row.is_final.then(|| EventReport::Answered(row.clone())));
+            self.feed.queue_reports(|| row.is_final.then(|| EventReport::Answered(row.clone())));
         }
-        slot.unbilled(|legs| legs.follow(record, now.mono));
-        if self.fraud.follow(now.mono, record, slot.is_watched()) {
-            slot.set_watched();
+        slot.with_unbilled_legs(|legs| legs.apply_cdr_operation(record, now.mono));
+        if self.fraud.report_answer_or_end(now.mono, record, slot.is_watched_for_fraud()) {
+            slot.set_watched_for_fraud();
         }
-        self.charge(slot, record);
+        self.settle_leg_credit(slot, record);
     }
 
-    fn send(
+    fn send_sip_message(
         &self,
         id: CallId,
         trace: &mut CallTrace,
         now: Now,
-        (bytes, outline): (Bytes, OutgoingMessageSummary),
+        (bytes, summary): (Bytes, OutgoingMessageSummary),
         to: &Flow,
         mark: u32,
     ) -> EffectOutcome {
         // The only other secret is a digest response, which need not be hidden in transit.
-        if outline.has_secret && !to.transport.is_secure() && memmem::find(&bytes, b"a=crypto:").is_some() {
+        if summary.has_secret && !to.transport.is_secure() && memmem::find(&bytes, b"a=crypto:").is_some() {
             metrics::counter!("tandem_keys_readable_total").increment(1);
-            self.outlet.transports.warn_of_keys(to);
+            self.sip_sender.transports.warn_of_keys(to);
         }
         let copy = self.traces.listens().then(|| bytes.clone());
-        let sent = self.outlet.send_for(DeliveryFailureToken { who: id.to_bits(), mark }, bytes, outline, to);
+        let sent =
+            self.sip_sender.send_with_summary(DeliveryFailureToken { who: id.to_bits(), mark }, bytes, summary, to);
         if let Some(bytes) = copy {
             self.traces.sent(
                 id,
                 trace,
                 now,
-                trace::OutgoingMessage { bytes: &bytes, to, outline, handed: sent == SendOutcome::Handed },
+                trace::OutgoingMessage { bytes: &bytes, to, outline: summary, handed: sent == SendOutcome::Handed },
             );
         }
         match sent {
@@ -296,7 +327,7 @@ impl CallEffectExecutor {
             return EffectOutcome::Answer(Input::DeliveryChecked(Some(delivery.caller)));
         }
         let Some(me) = me else { return EffectOutcome::Answer(Input::DeliveryChecked(None)) };
-        let cluster = Arc::clone(&self.outlet.cluster);
+        let cluster = Arc::clone(&self.sip_sender.cluster);
         supervise::spawn(async move {
             let original = deliveries::query_peers(cluster, &delivery).await.then_some(delivery.caller);
             me.cast(CallMessage::Input(Box::new(Input::DeliveryChecked(original))));
@@ -305,26 +336,26 @@ impl CallEffectExecutor {
     }
 
     /// Starts an inquiry. Its reply is returned at once if it is known, and otherwise sent to the call later.
-    fn inquire(&self, me: Option<CallRef>, id: u32, inquiry: ExternalQuery) -> EffectOutcome {
+    fn start_inquiry(&self, me: Option<CallRef>, id: u32, inquiry: ExternalQuery) -> EffectOutcome {
         let Some(me) = me else { return EffectOutcome::Done };
         let input = move |reply| Input::Replied { id, reply: Box::new(reply) };
         let later = move |reply| _ = me.cast(CallMessage::Input(Box::new(input(reply))));
         let known = match inquiry {
             ExternalQuery::Certificates(urls) => {
-                self.repositories.fetch(urls, move || later(ExternalQueryReply::Certificates));
+                self.repositories.fetch_certificates(urls, move || later(ExternalQueryReply::Certificates));
                 None
             }
             ExternalQuery::Messaging(change) => {
-                let tables = self.outlet.tables.clone();
+                let tables = self.sip_sender.tables.clone();
                 supervise::spawn(async move {
-                    later(ExternalQueryReply::Messaging(crate::texts::commit(&tables, change).await))
+                    later(ExternalQueryReply::Messaging(crate::texts::commit_change(&tables, change).await))
                 });
                 None
             }
             ExternalQuery::Push(push) => {
                 let registrar = Arc::clone(&self.registrar);
                 supervise::spawn(async move {
-                    if let Some(hop) = registrations::wake(&registrar, &push).await {
+                    if let Some(hop) = registrations::wake_app(&registrar, &push).await {
                         later(ExternalQueryReply::Woken(hop.into()));
                     }
                 });
@@ -332,26 +363,26 @@ impl CallEffectExecutor {
             }
             ExternalQuery::Lookup(request) => self
                 .lookups
-                .start(request, move |outcome| later(ExternalQueryReply::Lookup(outcome)))
+                .start_lookup(request, move |outcome| later(ExternalQueryReply::Lookup(outcome)))
                 .map(ExternalQueryReply::Lookup),
         };
         known.map_or(EffectOutcome::Done, |reply| EffectOutcome::Answer(input(reply)))
     }
 
-    fn admit(self: &Arc<Self>, me: &CallRef, from: &AttemptTarget, now: Now) -> EffectOutcome {
+    fn acquire_ingress(self: &Arc<Self>, me: &CallRef, from: &AttemptTarget, now: Now) -> EffectOutcome {
         let purpose = ChannelPurpose::Admit { from: from.clone() };
         let trunk = match from {
             AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk) => trunk,
             AttemptTarget::User(user) => {
-                if !self.trunks.acquire_line(user) {
+                if !self.trunks.acquire_user_channel(user) {
                     return EffectOutcome::Answer(Input::Admitted(Err(ChannelRefusal::Channels)));
                 }
-                me.slot.took(&trunks::noted(user));
-                return self.on_acquired(me, now, purpose);
+                me.slot.add_channel(&trunks::channel_key(user));
+                return self.on_channel_acquired(me, now, purpose);
             }
         };
-        match self.acquire(me, trunk, now, &purpose) {
-            ChannelAcquisition::Now => self.on_acquired(me, now, purpose),
+        match self.acquire_channel(me, trunk, now, &purpose) {
+            ChannelAcquisition::Now => self.on_channel_acquired(me, now, purpose),
             ChannelAcquisition::Refused(refused) => EffectOutcome::Answer(Input::Admitted(Err(refused))),
             ChannelAcquisition::Later => EffectOutcome::Done,
         }
@@ -359,7 +390,7 @@ impl CallEffectExecutor {
 
     /// Requests a channel of `trunk` for the call. A granted channel is recorded in the call's slot, so that it is
     /// released even if the call's actor fails.
-    pub(crate) fn acquire(
+    pub(crate) fn acquire_channel(
         &self,
         me: &CallRef,
         trunk: &Trunk,
@@ -369,70 +400,81 @@ impl CallEffectExecutor {
         let wait = || -> Box<dyn ChannelWaiter> {
             Box::new(CallAwaitingChannel { call: me.clone(), purpose: purpose.clone() })
         };
-        let acquired = self.trunks.acquire(trunk, now.mono, wait);
+        let acquired = self.trunks.acquire_channel(trunk, now.mono, wait);
         if let ChannelAcquisition::Now = acquired {
-            me.slot.took(&trunk.name);
+            me.slot.add_channel(&trunk.name);
         }
         acquired
     }
 
     /// Releases one channel of `trunk`, if the call's slot records that it holds one.
-    pub(crate) fn release(&self, slot: &CallSlot, trunk: &str) {
-        if slot.gave(trunk) {
-            self.trunks.release(trunk);
+    pub(crate) fn release_channel(&self, slot: &CallSlot, trunk: &str) {
+        if slot.remove_channel(trunk) {
+            self.trunks.release_channel(trunk);
         }
     }
 
     /// Releases all channels, credit reservations and relay ports that a call still holds, when the call is removed.
-    pub(crate) fn give_back(&self, slot: &CallSlot) {
-        slot.gave_all().iter().for_each(|trunk| self.trunks.release(trunk));
+    pub(crate) fn release_all_resources(&self, slot: &CallSlot) {
+        slot.take_channels_and_mark_removed().iter().for_each(|trunk| self.trunks.release_channel(trunk));
         self.return_reservations(slot);
-        self.media.free(slot);
+        self.media.release_ports(slot);
     }
 
     /// Acquires an attempt's egress channel and credit, then resolves its next hops. The result is returned at once if
     /// it is known locally, and otherwise sent to the call later.
     fn acquire_egress(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
-        let trunk = match purpose.leg() {
-            AttemptTarget::User(_) => return self.on_acquired(me, now, purpose),
+        let trunk = match purpose.channel_target() {
+            AttemptTarget::User(_) => return self.on_channel_acquired(me, now, purpose),
             // A local party has no trunk channel.
-            AttemptTarget::Trunk(trunk) if trunk.is_local_party() => return self.on_acquired(me, now, purpose),
-            AttemptTarget::Trunk(trunk) if purpose.has_others() && self.trunks.is_down(trunk, now.mono) => {
-                return EffectOutcome::Answer(purpose.refusal().input(ChannelRefusal::Down));
+            AttemptTarget::Trunk(trunk) if trunk.is_local_party() => return self.on_channel_acquired(me, now, purpose),
+            AttemptTarget::Trunk(trunk) if purpose.has_other_attempts() && self.trunks.is_down(trunk, now.mono) => {
+                return EffectOutcome::Answer(purpose.channel_direction().refusal_input(ChannelRefusal::Down));
             }
             AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk) => Arc::clone(trunk),
         };
         if purpose.bypasses_limits() {
             // The call is counted, but never waits for quota.
-            self.trunks.adopt(&trunk);
-            me.slot.took(&trunk.name);
-            return self.on_acquired(me, now, purpose);
+            self.trunks.count_channel_without_limit(&trunk);
+            me.slot.add_channel(&trunk.name);
+            return self.on_channel_acquired(me, now, purpose);
         }
-        match self.acquire(me, &trunk, now, &purpose) {
-            ChannelAcquisition::Now => self.on_acquired(me, now, purpose),
-            ChannelAcquisition::Refused(refused) => EffectOutcome::Answer(purpose.refusal().input(refused)),
+        match self.acquire_channel(me, &trunk, now, &purpose) {
+            ChannelAcquisition::Now => self.on_channel_acquired(me, now, purpose),
+            ChannelAcquisition::Refused(refused) => {
+                EffectOutcome::Answer(purpose.channel_direction().refusal_input(refused))
+            }
             ChannelAcquisition::Later => EffectOutcome::Done,
         }
     }
 
     /// Continues after a call's wait for a channel or credit.
-    pub(crate) fn waited(self: &Arc<Self>, me: &CallRef, now: Now, waited: AdmissionResult) -> EffectOutcome {
-        let AdmissionResult { purpose, step, result } = waited;
+    pub(crate) fn continue_after_wait(
+        self: &Arc<Self>,
+        me: &CallRef,
+        now: Now,
+        waited: AdmissionResult,
+    ) -> EffectOutcome {
+        let AdmissionResult { purpose, stage, result } = waited;
         match result {
-            Ok(()) if step == AdmissionStage::Money => self.admitted(me, now, purpose),
-            Ok(()) => self.on_acquired(me, now, purpose),
-            Err(why) if matches!(&step, AdmissionStage::Pool(pool) if self.admits_despite_refusal(&me.slot, pool, why)) => {
-                self.on_acquired(me, now, purpose)
+            Ok(()) if stage == AdmissionStage::Money => self.continue_with_credit(me, now, purpose),
+            Ok(()) => self.on_channel_acquired(me, now, purpose),
+            Err(why) if matches!(&stage, AdmissionStage::Pool(pool) if self.admits_despite_refusal(&me.slot, pool, why)) => {
+                self.on_channel_acquired(me, now, purpose)
             }
             Err(why) => {
-                if step != AdmissionStage::Channel {
-                    self.leave(&me.slot, purpose.leg(), matches!(purpose, ChannelPurpose::Admit { .. }));
+                if stage != AdmissionStage::Channel {
+                    self.release_leg_channel(
+                        &me.slot,
+                        purpose.channel_target(),
+                        matches!(purpose, ChannelPurpose::Admit { .. }),
+                    );
                 }
-                let refusal = purpose.refusal();
-                EffectOutcome::Answer(if matches!(step, AdmissionStage::Pool(_)) {
+                let refusal = purpose.channel_direction();
+                EffectOutcome::Answer(if matches!(stage, AdmissionStage::Pool(_)) {
                     refusal.of_account(why)
                 } else {
-                    refusal.input(why)
+                    refusal.refusal_input(why)
                 })
             }
         }
@@ -440,32 +482,36 @@ impl CallEffectExecutor {
 
     /// Continues a call's admission after it has the channel of its trunk or SIP user, by acquiring those of its
     /// pools.
-    fn on_acquired(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
-        match self.enter_pools(me, now, purpose) {
-            ControlFlow::Continue(purpose) => self.admitted(me, now, purpose),
+    fn on_channel_acquired(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
+        match self.acquire_pool_channels(me, now, purpose) {
+            ControlFlow::Continue(purpose) => self.continue_with_credit(me, now, purpose),
             ControlFlow::Break(performed) => performed,
         }
     }
 
     /// Continues a call's admission after it has all its channels, by reserving credit from the remaining paying
     /// accounts.
-    fn admitted(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
-        match self.enter_credit(me, purpose) {
-            ControlFlow::Continue(purpose) => self.placed(me, now, purpose),
+    fn continue_with_credit(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
+        match self.reserve_credit_for_attempt(me, purpose) {
+            ControlFlow::Continue(purpose) => self.resolve_next_hops(me, now, purpose),
             ControlFlow::Break(performed) => performed,
         }
     }
 
     /// Resolves an attempt's next hops, once it has its channels and credit.
-    fn placed(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
+    fn resolve_next_hops(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
         let ChannelPurpose::Egress { attempt, target, seed, flags, .. } = purpose else {
             return EffectOutcome::Answer(Input::Admitted(Ok(())));
         };
         let trunk = match &target {
-            AttemptTarget::User(user) => return self.at_contacts(me, attempt, target.clone(), user_aor(user)),
-            AttemptTarget::Registered(trunk) => return self.at_contacts(me, attempt, target.clone(), trunk_aor(trunk)),
+            AttemptTarget::User(user) => {
+                return self.resolve_registered_contacts(me, attempt, target.clone(), user_aor(user));
+            }
+            AttemptTarget::Registered(trunk) => {
+                return self.resolve_registered_contacts(me, attempt, target.clone(), trunk_aor(trunk));
+            }
             AttemptTarget::Trunk(trunk) if let Some(name) = trunk.stream() => {
-                return self.at_stream(me, attempt, name.into());
+                return self.connect_to_stream(me, attempt, name.into());
             }
             AttemptTarget::Trunk(trunk) if trunk.is_local_party() => {
                 return EffectOutcome::Answer(Input::EgressAcquired {
@@ -475,43 +521,52 @@ impl CallEffectExecutor {
             }
             AttemptTarget::Trunk(trunk) => Arc::clone(trunk),
         };
-        let gateways = self.trunks.candidates(&trunk, now.mono, seed, flags.is_emergency);
-        if let Some(hops) = hops::literal(&gateways, hops::proxy_of(&trunk)) {
-            let hops = self.trunks.guide(&trunk, hops);
-            let result = self.or_release(&me.slot, &target, hops, ChannelRefusal::Unresolvable);
+        let gateways = self.trunks.gateway_candidates(&trunk, now.mono, seed, flags.is_emergency);
+        if let Some(hops) = hops::hops_without_dns(&gateways, hops::proxy_of(&trunk)) {
+            let hops = self.trunks.apply_service_route(&trunk, hops);
+            let result = self.hops_or_release_channel(&me.slot, &target, hops, ChannelRefusal::Unresolvable);
             return EffectOutcome::Answer(Input::EgressAcquired { attempt, result });
         }
-        let (effects, me) = (Arc::clone(self), me.clone());
+        let effects = Arc::clone(self);
+        let me = me.clone();
         supervise::spawn(async move {
-            let (hops, why) = match effects.trunks.locate(&trunk, &gateways, seed).await {
+            let (hops, why) = match effects.trunks.resolve_gateways(&trunk, &gateways, seed).await {
                 Ok(hops) => (hops, ChannelRefusal::Unresolvable),
                 Err(why) => (NextHops::new(), why),
             };
-            effects.answer(&me, attempt, &target, hops, why);
+            effects.send_hops_to_call(&me, attempt, &target, hops, why);
         });
         EffectOutcome::Done
     }
 
     /// Resolves an attempt's next hops to the contacts registered for `aor`. If there are none, the attempt is refused
     /// and its channel is released.
-    fn at_contacts(self: &Arc<Self>, me: &CallRef, attempt: u32, target: AttemptTarget, aor: String) -> EffectOutcome {
-        if let Some(hops) = registrations::known(&self.registrar, &aor) {
-            let result = self.or_release(&me.slot, &target, hops, ChannelRefusal::NotRegistered);
+    fn resolve_registered_contacts(
+        self: &Arc<Self>,
+        me: &CallRef,
+        attempt: u32,
+        target: AttemptTarget,
+        aor: String,
+    ) -> EffectOutcome {
+        if let Some(hops) = registrations::local_next_hops(&self.registrar, &aor) {
+            let result = self.hops_or_release_channel(&me.slot, &target, hops, ChannelRefusal::NotRegistered);
             return EffectOutcome::Answer(Input::EgressAcquired { attempt, result });
         }
-        let (effects, me) = (Arc::clone(self), me.clone());
+        let effects = Arc::clone(self);
+        let me = me.clone();
         supervise::spawn(async move {
-            let hops = registrations::find(&effects.registrar, &aor).await;
-            effects.answer(&me, attempt, &target, hops, ChannelRefusal::NotRegistered);
+            let hops = registrations::find_next_hops(&effects.registrar, &aor).await;
+            effects.send_hops_to_call(&me, attempt, &target, hops, ChannelRefusal::NotRegistered);
         });
         EffectOutcome::Done
     }
 
     /// Connects an attempt to the service of a stream. The call answers the leg itself once that has succeeded.
-    fn at_stream(&self, me: &CallRef, attempt: u32, name: schema::Name) -> EffectOutcome {
-        let (streams, me) = (Arc::clone(&self.streams), me.clone());
+    fn connect_to_stream(&self, me: &CallRef, attempt: u32, name: schema::Name) -> EffectOutcome {
+        let streams = Arc::clone(&self.streams);
+        let me = me.clone();
         supervise::spawn(async move {
-            let is_connected = streams.connect(&me, attempt, &name).await;
+            let is_connected = streams.connect_for_attempt(&me, attempt, &name).await;
             let result = is_connected.then(|| [NextHop::to_announcement()].into()).ok_or(ChannelRefusal::NoService);
             me.cast(CallMessage::Input(Box::new(Input::EgressAcquired { attempt, result })));
         });
@@ -520,10 +575,11 @@ impl CallEffectExecutor {
 
     /// Starts a task that waits for an unreachable party to register again, and then reports the party's new flow to
     /// its call.
-    fn seek(&self, me: CallRef, absent: UnresponsiveRegisteredParty) {
+    fn watch_for_reregistration(&self, me: Option<CallRef>, absent: UnresponsiveRegisteredParty) {
+        let Some(me) = me else { return };
         let registrar = Arc::clone(&self.registrar);
         supervise::spawn(async move {
-            if let Some(flow) = registrations::returned(&registrar, &absent).await {
+            if let Some(flow) = registrations::wait_for_new_flow(&registrar, &absent).await {
                 me.cast(CallMessage::Input(Box::new(Input::Returned { mark: absent.mark, flow })));
             }
         });
@@ -531,14 +587,21 @@ impl CallEffectExecutor {
 
     /// Sends a call the next hops resolved for its attempt. If there are none, releases the attempt's channel and sends
     /// the refusal `why` instead.
-    fn answer(&self, me: &CallRef, attempt: u32, target: &AttemptTarget, hops: NextHops, why: ChannelRefusal) {
-        let result = self.or_release(&me.slot, target, hops, why);
+    fn send_hops_to_call(
+        &self,
+        me: &CallRef,
+        attempt: u32,
+        target: &AttemptTarget,
+        hops: NextHops,
+        why: ChannelRefusal,
+    ) {
+        let result = self.hops_or_release_channel(&me.slot, target, hops, why);
         me.cast(CallMessage::Input(Box::new(Input::EgressAcquired { attempt, result })));
     }
 
     /// Returns the resolved next hops of an attempt if there are any. If `hops` is empty, releases the channel acquired
     /// on `target` and returns `Err(why)`.
-    fn or_release(
+    fn hops_or_release_channel(
         &self,
         slot: &CallSlot,
         target: &AttemptTarget,
@@ -546,7 +609,7 @@ impl CallEffectExecutor {
         why: ChannelRefusal,
     ) -> Result<NextHops, ChannelRefusal> {
         if hops.is_empty() {
-            self.leave(slot, target, false);
+            self.release_leg_channel(slot, target, false);
             return Err(why);
         }
         Ok(hops)
@@ -554,13 +617,13 @@ impl CallEffectExecutor {
 }
 
 /// A reference to the call, if it has an actor.
-fn me(slot: &Arc<CallSlot>, actor: Option<&ActorRef<CallActorMessage>>) -> Option<CallRef> {
+fn call_ref_of(slot: &Arc<CallSlot>, actor: Option<&ActorRef<CallActorMessage>>) -> Option<CallRef> {
     Some(CallRef { actor: actor?.clone(), slot: Arc::clone(slot) })
 }
 
 impl ChannelPurpose {
     /// The trunk or SIP user whose channel is needed.
-    pub(crate) const fn leg(&self) -> &AttemptTarget {
+    pub(crate) const fn channel_target(&self) -> &AttemptTarget {
         match self {
             Self::Admit { from } => from,
             Self::Egress { target, .. } => target,
@@ -568,7 +631,7 @@ impl ChannelPurpose {
     }
 
     /// Which input reports to the call that this channel request was refused.
-    pub(crate) const fn refusal(&self) -> ChannelDirection {
+    pub(crate) const fn channel_direction(&self) -> ChannelDirection {
         match self {
             Self::Admit { .. } => ChannelDirection::Admit,
             Self::Egress { attempt, .. } => ChannelDirection::Egress(*attempt),
@@ -576,7 +639,7 @@ impl ChannelPurpose {
     }
 
     /// Whether the call has other attempts left to try.
-    const fn has_others(&self) -> bool {
+    const fn has_other_attempts(&self) -> bool {
         matches!(self, Self::Egress { flags, .. } if flags.has_others)
     }
 

@@ -11,7 +11,7 @@ const EMERGENCY_NO_RINGING_FAILURE_MS: u64 = 6_000;
 /// The most digits of an emergency number.
 const MAX_EMERGENCY_NUMBER_DIGITS: usize = 5;
 
-fn counter(result: &'static str) -> metrics::Counter {
+fn result_counter(result: &'static str) -> metrics::Counter {
     metrics::counter!("tandem_emergency_calls_total", "result" => result)
 }
 
@@ -22,7 +22,7 @@ pub struct EmergencyCallResults(Mutex<Option<(Wall, String)>>);
 impl Default for EmergencyCallResults {
     fn default() -> Self {
         // An alert sees the first failure only if the series exists before it.
-        ["answered", "cancelled", "failed"].into_iter().for_each(|result| counter(result).increment(0));
+        ["answered", "cancelled", "failed"].into_iter().for_each(|result| result_counter(result).increment(0));
         Self(Mutex::default())
     }
 }
@@ -33,7 +33,7 @@ impl EmergencyCallResults {
         self.0.lock().clone()
     }
 
-    pub(crate) fn observe(&self, record: &CdrOperation, view: impl FnOnce() -> Arc<View>) {
+    pub(crate) fn observe_cdr(&self, record: &CdrOperation, view: impl FnOnce() -> Arc<View>) {
         let CdrOperation::Close(row) = record else { return };
         let is_listed = || row.extension.findings.as_ref().is_some_and(|it| it.emergency().name() == "call");
         if !row.is_final
@@ -44,10 +44,10 @@ impl EmergencyCallResults {
         let had_no_cause = row.ringing.is_some()
             || row.ended.0.saturating_sub(row.started.0) < EMERGENCY_NO_RINGING_FAILURE_MS && row.attempt <= 1;
         match row.answered {
-            Some(_) => counter("answered").increment(1),
-            None if row.ended_by == EndedBy::Caller && had_no_cause => counter("cancelled").increment(1),
+            Some(_) => result_counter("answered").increment(1),
+            None if row.ended_by == EndedBy::Caller && had_no_cause => result_counter("cancelled").increment(1),
             None => {
-                counter("failed").increment(1);
+                result_counter("failed").increment(1);
                 let what = format!(
                     "emergency call {} to {} failed with {} ({})",
                     row.call, row.called_in, row.sip_code, row.reason

@@ -42,7 +42,7 @@ pub struct EventFeed {
 
 impl EventFeed {
     /// Queues the reports that the closure `reports` returns. The closure runs only if anything subscribes to events.
-    pub(crate) fn report<R: IntoIterator<Item = EventReport>>(&self, reports: impl FnOnce() -> R) {
+    pub(crate) fn queue_reports<R: IntoIterator<Item = EventReport>>(&self, reports: impl FnOnce() -> R) {
         if !self.is_on.load(Ordering::Relaxed) {
             return;
         }
@@ -58,13 +58,13 @@ impl EventFeed {
 
     /// The number of waiting reports.
     #[must_use]
-    pub fn queued(&self) -> usize {
+    pub fn queued_count(&self) -> usize {
         self.waiting.lock().len()
     }
 
     /// Removes and returns the waiting reports, oldest first.
     #[must_use]
-    pub fn take(&self) -> Vec<EventReport> {
+    pub fn take_reports(&self) -> Vec<EventReport> {
         std::mem::take(&mut self.waiting.lock())
     }
 }

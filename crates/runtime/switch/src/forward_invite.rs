@@ -17,7 +17,7 @@ use placement::NodeId;
 use primitives::clock::Instant;
 use rustc_hash::{FxHashMap, FxHashSet};
 use sip::peek::UnparsedMessagePeek;
-use sip::{Flow, Message, MessageBuilder, Name};
+use sip::{Flow, Message, MessageBuilder, Name, status};
 use siphasher::sip::SipHasher13;
 use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -45,7 +45,7 @@ const MAX_HELD_RETRANSMISSION_AGE: Duration = Duration::from_secs(2);
 /// follow it.
 #[derive(Default)]
 pub(crate) struct InviteForwarder {
-    ways: Mutex<ForwardedInvites>,
+    forwarded: Mutex<ForwardedInvites>,
     /// The number of forwarded calls remembered, so that lookups can skip the lock when there are none.
     len: AtomicUsize,
     /// Handles a held retransmission as if it had just arrived.
@@ -54,7 +54,7 @@ pub(crate) struct InviteForwarder {
 
 #[derive(Default)]
 struct ForwardedInvites {
-    of: FxHashMap<InviteKey, ForwardedInvite>,
+    by_key: FxHashMap<InviteKey, ForwardedInvite>,
     /// Those that came over a connection of this node and have had no response.
     unanswered: FxHashMap<InviteKey, (Bytes, Flow)>,
     /// The failed nodes about whose INVITEs the others are being asked.
@@ -66,23 +66,23 @@ struct ForwardedInvites {
 }
 
 struct HeldRetransmission {
-    taker: NodeIncarnation,
+    recipient: NodeIncarnation,
     arrived: Instant,
     message: ForwardedSipMessage,
 }
 
 #[derive(Clone, Copy)]
 struct ForwardedInvite {
-    taker: NodeIncarnation,
+    recipient: NodeIncarnation,
     since: Instant,
     /// The taker has failed, and the others have been asked whether they took the call over.
     is_recalled: bool,
 }
 
 impl ForwardedInvites {
-    fn sweep(&mut self, now: Instant) {
+    fn remove_expired(&mut self, now: Instant) {
         if self.swept.is_none_or(|swept| now.since(swept) >= FORWARDED_INVITE_SWEEP_INTERVAL) {
-            self.of.retain(|_, way| now.since(way.since) < FORWARDED_CALL_TTL);
+            self.by_key.retain(|_, way| now.since(way.since) < FORWARDED_CALL_TTL);
             self.swept = Some(now);
         }
     }
@@ -90,18 +90,25 @@ impl ForwardedInvites {
 
 impl InviteForwarder {
     /// Sets the receiver of held retransmissions. Only the first call has an effect.
-    pub(crate) fn dispatch_with(&self, dispatch: impl Fn(ForwardedSipMessage) + Send + Sync + 'static) {
+    pub(crate) fn set_dispatcher(&self, dispatch: impl Fn(ForwardedSipMessage) + Send + Sync + 'static) {
         self.dispatch.get_or_init(|| Box::new(dispatch));
     }
 
     /// Forwards a new call to a node that is not listed in `tried`; `false` if no node can take it.
-    pub(crate) fn pass(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
-        let Some(node) = choose_taker(&takers(cluster, tried), bytes) else { return false };
-        self.pass_to(cluster, node, key, bytes, flow, tried)
+    pub(crate) fn forward_new_call(
+        &self,
+        cluster: &Cluster,
+        key: InviteKey,
+        bytes: &[u8],
+        flow: Flow,
+        tried: &[NodeId],
+    ) -> bool {
+        let Some(node) = choose_node(&candidate_nodes(cluster, tried), bytes) else { return false };
+        self.forward_to_node(cluster, node, key, bytes, flow, tried)
     }
 
     /// Forwards a new call to the given node; `false` if it cannot be sent.
-    pub(crate) fn pass_to(
+    pub(crate) fn forward_to_node(
         &self,
         cluster: &Cluster,
         node: NodeId,
@@ -111,148 +118,160 @@ impl InviteForwarder {
         tried: &[NodeId],
     ) -> bool {
         let now = supervise::now().mono;
-        let incarnation = cluster.replicated().member(node).map_or(0, |member| member.incarnation);
-        let taker = NodeIncarnation { node, incarnation };
+        let incarnation = cluster.replicated_state().member(node).map_or(0, |member| member.incarnation);
+        let recipient = NodeIncarnation { node, incarnation };
         {
-            let mut ways = self.ways.lock();
-            ways.sweep(now);
+            let mut ways = self.forwarded.lock();
+            ways.remove_expired(now);
             let is_kept = flow.edge == 0 && flow.transport.is_reliable();
-            if ways.of.len() >= MAX_FORWARDED_CALLS
+            if ways.by_key.len() >= MAX_FORWARDED_CALLS
                 || is_kept && ways.unanswered.len() >= MAX_UNANSWERED_FORWARDED_INVITES
             {
                 metrics::counter!("tandem_queue_full_total", "queue" => "calls_elsewhere").increment(1);
                 return false;
             }
-            ways.of.insert(key, ForwardedInvite { taker, since: now, is_recalled: false });
+            ways.by_key.insert(key, ForwardedInvite { recipient, since: now, is_recalled: false });
             if is_kept {
                 ways.unanswered.insert(key, (Bytes::copy_from_slice(bytes), flow));
             }
-            self.len.store(ways.of.len(), Ordering::Relaxed);
+            self.len.store(ways.by_key.len(), Ordering::Relaxed);
         }
-        let is_passed = cluster.carry(node, bytes, flow, tried);
+        let is_passed = cluster.forward_sip_message(node, bytes, flow, tried);
         if is_passed {
             metrics::counter!("tandem_calls_passed_total").increment(1);
         } else {
-            let mut ways = self.ways.lock();
-            ways.of.remove(&key);
+            let mut ways = self.forwarded.lock();
+            ways.by_key.remove(&key);
             ways.unanswered.remove(&key);
         }
         is_passed
     }
 
     /// Notes a message that another node sends through a socket of this one.
-    pub(crate) fn note_sent(&self, here: &Calls, bytes: &[u8], flow: Flow) {
+    pub(crate) fn note_sent(&self, calls: &Calls, bytes: &[u8], flow: Flow) {
         if flow.transport.is_reliable()
             && self.len.load(Ordering::Relaxed) > 0
             && let Some(response) = UnparsedMessagePeek::of(bytes).filter(|peek| peek.code.is_some())
         {
-            self.ways.lock().unanswered.remove(&here.directory.key(&response));
+            self.forwarded.lock().unanswered.remove(&calls.directory.invite_key(&response));
         }
     }
 
     /// Starts the calls again whose INVITEs came over a connection, and whose node failed without a response. Call it
     /// periodically.
-    pub(crate) fn recover(&self, here: &Arc<Calls>, now: Instant) {
-        let (replicated, mut lost) = (here.cluster.replicated(), Vec::new());
+    pub(crate) fn restart_calls_of_failed_nodes(&self, calls: &Arc<Calls>, now: Instant) {
+        let replicated = calls.cluster.replicated_state();
+        let mut lost = Vec::new();
         {
-            let ForwardedInvites { of, unanswered, recalling, .. } = &mut *self.ways.lock();
+            let ForwardedInvites { by_key, unanswered, recalling, .. } = &mut *self.forwarded.lock();
             unanswered.retain(|key, invite| {
-                let Some(way) = of.get(key).filter(|way| now.since(way.since) < FORWARDED_INVITE_RESPONSE_TIMEOUT)
+                let Some(way) = by_key.get(key).filter(|way| now.since(way.since) < FORWARDED_INVITE_RESPONSE_TIMEOUT)
                 else {
                     return false;
                 };
                 if way.is_recalled {
                     lost.push((*key, invite.clone()));
-                } else if way.taker.is_over(&replicated) && recalling.insert(way.taker) {
-                    supervise::spawn(recall(Arc::clone(here), way.taker));
+                } else if way.recipient.is_over(&replicated) && recalling.insert(way.recipient) {
+                    supervise::spawn(find_taken_over_invites(Arc::clone(calls), way.recipient));
                 }
                 !way.is_recalled
             });
         }
         for (key, (bytes, flow)) in lost {
-            let is_taken = UnparsedMessagePeek::of(&bytes).is_some_and(|peek| here.takeover.invites.is_taken(&peek));
-            if !is_taken && !self.pass(&here.cluster, key, &bytes, flow, &[]) {
-                reject(here, bytes, flow);
+            let is_taken = UnparsedMessagePeek::of(&bytes).is_some_and(|peek| calls.takeover.invites.is_taken(&peek));
+            if !is_taken && !self.forward_new_call(&calls.cluster, key, &bytes, flow, &[]) {
+                respond_503(calls, bytes, flow);
             }
         }
     }
 
     /// Forwards a CANCEL to the node that the INVITE with this `key` was forwarded to.
     /// Returns `false` if that INVITE was not forwarded or the message cannot be sent.
-    pub(crate) fn follow(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow) -> bool {
-        let Some(way) = self.find(key) else { return false };
-        self.ways.lock().held.remove(&key);
-        cluster.carry(way.taker.node, bytes, flow, &[])
+    pub(crate) fn forward_cancel(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow) -> bool {
+        let Some(way) = self.find_forwarded_invite(key) else { return false };
+        self.forwarded.lock().held.remove(&key);
+        cluster.forward_sip_message(way.recipient.node, bytes, flow, &[])
     }
 
-    /// Like [`Self::follow`], for a retransmitted INVITE. If its node has failed, it is held until the call is known
+    /// Like [`Self::forward_cancel`], for a retransmitted INVITE. If its node has failed, it is held until the call is known
     /// not to have been taken over. Only then is the result `false`, so that it starts the call again.
-    pub(crate) fn follow_invite(
+    pub(crate) fn forward_retransmitted_invite(
         &self,
-        here: &Arc<Calls>,
+        calls: &Arc<Calls>,
         key: InviteKey,
         peek: &UnparsedMessagePeek<'_>,
         bytes: &[u8],
         flow: Flow,
     ) -> bool {
-        let Some(ForwardedInvite { taker, is_recalled, .. }) = self.find(key) else { return false };
-        let carry = || here.cluster.carry(taker.node, bytes, flow, &[]);
+        let Some(ForwardedInvite { recipient, is_recalled, .. }) = self.find_forwarded_invite(key) else {
+            return false;
+        };
+        let carry = || calls.cluster.forward_sip_message(recipient.node, bytes, flow, &[]);
         if is_recalled {
             // A node that returns from a partition may still have the call.
-            return here.takeover.invites.absorbs(peek, bytes, flow) || here.cluster.is_up(taker.node) && carry();
+            return calls.takeover.invites.absorbs_invite(peek, bytes, flow)
+                || calls.cluster.is_up(recipient.node) && carry();
         }
-        if !taker.is_over(&here.cluster.replicated()) && carry() {
+        if !recipient.is_over(&calls.cluster.replicated_state()) && carry() {
             return true;
         }
-        let mut ways = self.ways.lock();
+        let mut ways = self.forwarded.lock();
         if flow.edge == 0 && ways.held.len() < MAX_UNANSWERED_FORWARDED_INVITES {
             let message = ForwardedSipMessage { bytes: Bytes::copy_from_slice(bytes), flow, tried: Vec::new() };
-            ways.held.insert(key, HeldRetransmission { taker, arrived: supervise::now().mono, message });
+            ways.held.insert(key, HeldRetransmission { recipient, arrived: supervise::now().mono, message });
         }
-        if ways.recalling.insert(taker) {
-            supervise::spawn(recall(Arc::clone(here), taker));
+        if ways.recalling.insert(recipient) {
+            supervise::spawn(find_taken_over_invites(Arc::clone(calls), recipient));
         }
         true
     }
 
-    fn find(&self, key: InviteKey) -> Option<ForwardedInvite> {
+    fn find_forwarded_invite(&self, key: InviteKey) -> Option<ForwardedInvite> {
         if self.len.load(Ordering::Relaxed) == 0 {
             return None;
         }
-        let mut ways = self.ways.lock();
-        ways.sweep(supervise::now().mono);
-        self.len.store(ways.of.len(), Ordering::Relaxed);
-        ways.of.get(&key).copied()
+        let mut ways = self.forwarded.lock();
+        ways.remove_expired(supervise::now().mono);
+        self.len.store(ways.by_key.len(), Ordering::Relaxed);
+        ways.by_key.get(&key).copied()
     }
 }
 
 /// Responds 503, so that the caller fails over to its next address (RFC 3261 §21.5.4).
-fn reject(here: &Calls, invite: Bytes, flow: Flow) {
+fn respond_503(calls: &Calls, invite: Bytes, flow: Flow) {
     if let Ok(request) = Message::parse(invite) {
-        let (request, tag) = (request.from_source(flow.remote), format!("s{:x}", crate::random::seed()));
-        let response = MessageBuilder::response(&request, 503, None, &tag).header(Name::RetryAfter, 5).finish();
-        here.effects.outlet.send_back(response, &request, &flow);
+        let request = request.from_source(flow.remote);
+        let tag = format!("s{:x}", crate::random::seed());
+        let response = MessageBuilder::response(&request, status::SERVICE_UNAVAILABLE, None, &tag)
+            .header(Name::RetryAfter, 5)
+            .finish();
+        calls.effects.sip_sender.send_response(response, &request, &flow);
     }
 }
 
 /// Finds out which of the INVITEs that were forwarded to a `failed` node have been taken over.
-async fn recall(here: Arc<Calls>, failed: NodeIncarnation) {
+async fn find_taken_over_invites(calls: Arc<Calls>, failed: NodeIncarnation) {
     let began = supervise::now().mono;
-    let ask = tokio::time::timeout(FORWARDED_INVITE_TAKEOVER_TIMEOUT, here.takeover.recall_invites_from(failed));
+    let ask =
+        tokio::time::timeout(FORWARDED_INVITE_TAKEOVER_TIMEOUT, calls.takeover.collect_invites_taken_from(failed));
     supervise::catch_panic("takeover", ask).await;
-    let mut ways = here.elsewhere.ways.lock();
+    let mut ways = calls.invite_forwarder.forwarded.lock();
     ways.recalling.remove(&failed);
-    ways.of.values_mut().filter(|way| way.taker == failed && way.since <= began).for_each(|way| way.is_recalled = true);
-    let held = Vec::from_iter(ways.held.extract_if(|_, held| held.taker == failed));
+    ways.by_key
+        .values_mut()
+        .filter(|way| way.recipient == failed && way.since <= began)
+        .for_each(|way| way.is_recalled = true);
+    let held = Vec::from_iter(ways.held.extract_if(|_, held| held.recipient == failed));
     drop(ways);
-    let (now, Some(dispatch)) = (supervise::now().mono, here.elsewhere.dispatch.get()) else { return };
+    let Some(dispatch) = calls.invite_forwarder.dispatch.get() else { return };
+    let now = supervise::now().mono;
     let recent = held.into_iter().filter(|(_, held)| now.since(held.arrived) < MAX_HELD_RETRANSMISSION_AGE);
     recent.for_each(|(_, held)| dispatch(held.message));
 }
 
 /// Chooses by the Call-ID, so that the answer to a digest challenge reaches the node that issued it. Another node would
 /// reject the nonce if their clocks differ, and challenge again.
-fn choose_taker(takers: &[NodeId], invite: &[u8]) -> Option<NodeId> {
+fn choose_node(takers: &[NodeId], invite: &[u8]) -> Option<NodeId> {
     let call_id = UnparsedMessagePeek::of(invite)?.call_id();
     takers.iter().copied().max_by_key(|node| {
         let mut hasher = SipHasher13::new();
@@ -264,13 +283,14 @@ fn choose_taker(takers: &[NodeId], invite: &[u8]) -> Option<NodeId> {
 
 /// The nodes that can take a call, preferring this site. The call's trunks are not known yet, so a node comes last if
 /// it has no ports, or cannot reach a trunk that another one can.
-fn takers(cluster: &Cluster, tried: &[NodeId]) -> Vec<NodeId> {
-    let replicated = cluster.replicated();
-    let site = replicated.member(cluster.me()).map(|member| &*member.site);
+fn candidate_nodes(cluster: &Cluster, tried: &[NodeId]) -> Vec<NodeId> {
+    let replicated = cluster.replicated_state();
+    let site = replicated.member(cluster.own_node_id()).map(|member| &*member.site);
     let mut takers = cluster.list_forwarding_peers();
     takers.retain(|peer| peer.protocol >= INVITE_FORWARDING_PROTOCOL && !tried.contains(&peer.id));
-    let (reports, all): (_, Vec<NodeId>) = (cluster.reach.reports(), takers.iter().map(|peer| peer.id).collect());
-    let is_full = |node| cluster.reach.report_matches(node, |report| report.is_full);
+    let reports = cluster.reachability.reports();
+    let all: Vec<NodeId> = takers.iter().map(|peer| peer.id).collect();
+    let is_full = |node| cluster.reachability.report_matches(node, |report| report.is_full);
     let rank = |peer: &mesh::Peer| (is_full(peer.id), reports.is_shut_out(peer.id, &all), site != Some(&*peer.site));
     let best = takers.iter().map(&rank).min();
     takers.retain(|peer| Some(rank(peer)) == best);
@@ -294,8 +314,8 @@ mod tests {
     fn invites_of_one_call_go_to_one_node_and_calls_to_all() {
         let mut chosen = BTreeSet::new();
         for call in 0..40 {
-            let first = choose_taker(&[2, 3, 4], &invite(call, 1));
-            assert_eq!(choose_taker(&[4, 2, 3], &invite(call, 2)), first);
+            let first = choose_node(&[2, 3, 4], &invite(call, 1));
+            assert_eq!(choose_node(&[4, 2, 3], &invite(call, 2)), first);
             chosen.extend(first);
         }
         assert_eq!(chosen, BTreeSet::from([2, 3, 4]));

@@ -29,13 +29,13 @@ impl FraudFeed {
 
     /// Removes and returns the waiting events, oldest first.
     #[must_use]
-    pub fn take(&self) -> Vec<FraudLegEvent> {
+    pub fn take_events(&self) -> Vec<FraudLegEvent> {
         std::mem::take(&mut self.waiting.lock())
     }
 
     /// The number of waiting events.
     #[must_use]
-    pub fn queued(&self) -> usize {
+    pub fn queued_count(&self) -> usize {
         self.waiting.lock().len()
     }
 
@@ -49,56 +49,66 @@ impl FraudFeed {
     }
 
     /// Reports that a counted leg is being set up.
-    pub(crate) fn attempted(&self, now: Instant, key: (CallId, u32), leg: Box<MonitoredLeg>) {
+    pub(crate) fn report_attempt(&self, now: Instant, key: (CallId, u32), leg: Box<MonitoredLeg>) {
         self.push((now, key, LegEvent::Attempted(leg)));
     }
 
     /// Reports the answer or the end of a leg if its call `is_watched`, that is, has a counted leg. Returns whether the
     /// record resumes or continues a counted leg, which makes the call a watched one.
-    pub(crate) fn follow(&self, now: Instant, record: &CdrOperation, is_watched: bool) -> bool {
+    pub(crate) fn report_answer_or_end(&self, now: Instant, record: &CdrOperation, is_watched: bool) -> bool {
         let (CdrOperation::Open(row) | CdrOperation::End(row) | CdrOperation::Close(row)) = record else {
             return false;
         };
-        let (key, talked) = ((row.call, row.attempt), Duration::from_millis(row.duration_ms));
+        let key = (row.call, row.attempt);
+        let talked = Duration::from_millis(row.duration_ms);
         let is_open = matches!(record, CdrOperation::Open(_));
         if is_watched {
             self.push((now, key, if is_open { LegEvent::Answered } else { LegEvent::Ended(talked) }));
         }
-        let has_others = is_open && row.deal.as_ref().is_some_and(|deal| !deal.other_charges.is_empty());
-        let others = if has_others { continued(&self.tables.load(), row) } else { Vec::new() };
+        let has_others = is_open && row.deal.as_ref().is_some_and(|rating| !rating.other_charges.is_empty());
+        let others = if has_others { classify_continued_calls(&self.tables.load(), row) } else { Vec::new() };
         let continues = !others.is_empty();
         if continues {
             self.push((now, key, LegEvent::Continued(others, talked)));
         }
         let has_moved = is_open && (row.takeovers > 0 || !talked.is_zero());
-        let Some(leg) = has_moved.then(|| resumed(&self.tables.load(), row)).flatten() else { return continues };
+        let Some(leg) = has_moved.then(|| classify_resumed_leg(&self.tables.load(), row)).flatten() else {
+            return continues;
+        };
         self.push((now, key, LegEvent::Resumed(Box::new(leg), talked)));
         true
     }
 }
 
 /// Classifies the calls that accounts placed before a leg was transferred or forwarded, and for which they still pay.
-fn continued(view: &View, row: &CdrRow) -> Vec<MonitoredLeg> {
+fn classify_continued_calls(view: &View, row: &CdrRow) -> Vec<MonitoredLeg> {
     let classify = |charge: &Charge| {
         let number = Prefix::leading(charge.number.strip_prefix('+')?);
-        let account = view.account(&charge.account).filter(|_| charge.role.pays_outbound() && number.len() >= 7)?;
-        let deal = LegRating { sold: Some(charge.tariff), ..LegRating::default() };
-        MonitoredLeg::classify(view.tables(), account, number, Some(&deal), row.started)
+        if !charge.role.pays_outbound() || number.len() < 7 {
+            return None;
+        }
+        let account = view.account(&charge.account)?;
+        let rating = LegRating { sold: Some(charge.tariff), ..LegRating::default() };
+        MonitoredLeg::classify(view.tables(), account, number, Some(&rating), row.started)
     };
-    row.deal.iter().flat_map(|deal| &deal.other_charges).filter_map(classify).collect()
+    row.deal.iter().flat_map(|rating| &rating.other_charges).filter_map(classify).collect()
 }
 
 /// Classifies a leg that was set up on another node or in another call, from its CDR. If the row has no E.164 number,
 /// as from an older release, a number in a carrier's own format is known only as far as the prefix of its rate.
-fn resumed(view: &View, row: &CdrRow) -> Option<MonitoredLeg> {
-    let deal = row.deal.as_deref()?;
-    let rated = deal.sold.iter().chain(&deal.bought).map(|tariff| tariff.prefix).max_by_key(|prefix| prefix.len())?;
+fn classify_resumed_leg(view: &View, row: &CdrRow) -> Option<MonitoredLeg> {
+    let rating = row.deal.as_deref()?;
+    let rated =
+        rating.sold.iter().chain(&rating.bought).map(|tariff| tariff.prefix).max_by_key(|prefix| prefix.len())?;
     let (number, length) = match row.extension.destination.and_then(|destination| destination.number()) {
         Some(number) => (number.digits(), number.digits().len()),
         None => (row.called_out.strip_prefix('+').map_or(rated, Prefix::leading), row.called_out.len()),
     };
-    let account = view.account(&deal.payer).filter(|_| length >= 7)?;
-    MonitoredLeg::classify(view.tables(), account, number, Some(deal), row.started)
+    if length < 7 {
+        return None;
+    }
+    let account = view.account(&rating.payer)?;
+    MonitoredLeg::classify(view.tables(), account, number, Some(rating), row.started)
 }
 
 #[cfg(test)]
@@ -129,7 +139,7 @@ trunk = [
         world.run_for(Duration::from_secs(2));
         world.act(1, |agent, now| agent.refer(now, "<sip:+442071230000@192.0.2.100>"));
         world.run_for(Duration::from_secs(2));
-        let legs = continued(&world.node.view, world.node.opened.last().expect("an open row"));
+        let legs = classify_continued_calls(&world.node.view, world.node.opened.last().expect("an open row"));
         let legs: Vec<_> = legs.iter().map(|leg| (&*leg.account, leg.number)).collect();
         assert_eq!(legs, [("acme", Prefix::leading("449098790001"))], "{}", world.trace());
     }
@@ -144,6 +154,9 @@ trunk = [
         world.run_for(Duration::from_secs(5));
         let row = world.node.opened.last().expect("an open row");
         assert_eq!((row.takeovers, &*row.called_out), (1, "77449098790001"));
-        assert_eq!(resumed(&world.node.view, row).map(|leg| leg.number), Some(Prefix::leading("449098790001")));
+        assert_eq!(
+            classify_resumed_leg(&world.node.view, row).map(|leg| leg.number),
+            Some(Prefix::leading("449098790001"))
+        );
     }
 }

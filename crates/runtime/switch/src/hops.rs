@@ -30,7 +30,7 @@ enum HopLookup {
 ///
 /// # Errors
 /// Returns the first gateway's error if none resolves.
-pub(crate) async fn find(
+pub(crate) async fn resolve_gateways(
     resolver: &Resolver,
     gateways: &[Gateway],
     proxy: Option<&Name>,
@@ -39,13 +39,16 @@ pub(crate) async fn find(
     let search = |gateway: &Gateway| match literal_hop(gateway, proxy) {
         Some(hop) => HopLookup::Known(hop),
         None => {
-            let (resolver, gateway, proxy) = (resolver.clone(), gateway.clone(), proxy.cloned());
+            let resolver = resolver.clone();
+            let gateway = gateway.clone();
+            let proxy = proxy.cloned();
             // Resolve concurrently, so that a dead name server costs the call only one timeout.
             HopLookup::Asked(supervise::spawn(async move { look_up(&resolver, &gateway, proxy.as_ref(), seed).await }))
         }
     };
     let searches: Vec<HopLookup> = gateways.iter().map(search).collect();
-    let (mut hops, mut first) = (NextHops::new(), None);
+    let mut hops = NextHops::new();
+    let mut first = None;
     for search in searches {
         match search {
             HopLookup::Known(hop) => hops.push(hop),
@@ -67,21 +70,22 @@ async fn look_up(
     let first = first_hop(gateway, proxy);
     let (host, port) = first.host_port();
     let targets = resolver.targets(host, port, Some(transport_of(gateway)), seed).await?;
-    Ok(targets.into_iter().map(|target| hop(gateway, proxy, target)).collect())
+    Ok(targets.into_iter().map(|target| build_hop(gateway, proxy, target)).collect())
 }
 
 /// The next hops for these gateways, if none of them needs a DNS lookup.
 #[must_use]
-pub(crate) fn literal(gateways: &[Gateway], proxy: Option<&Name>) -> Option<NextHops> {
+pub(crate) fn hops_without_dns(gateways: &[Gateway], proxy: Option<&Name>) -> Option<NextHops> {
     gateways.iter().map(|gateway| literal_hop(gateway, proxy)).collect()
 }
 
 fn literal_hop(gateway: &Gateway, proxy: Option<&Name>) -> Option<NextHop> {
     let first = first_hop(gateway, proxy);
     let (host, port) = first.host_port();
-    let (ip, transport) = (host.parse().ok()?, transport_of(gateway));
+    let ip = host.parse().ok()?;
+    let transport = transport_of(gateway);
     let address = SocketAddr::new(ip, port.unwrap_or(transport.default_port()));
-    Some(hop(gateway, proxy, ResolvedTarget { transport, address }))
+    Some(build_hop(gateway, proxy, ResolvedTarget { transport, address }))
 }
 
 /// The outbound proxy of a trunk.
@@ -99,12 +103,12 @@ pub(crate) fn first_hops(trunk: &Trunk) -> impl Iterator<Item = Gateway> {
     trunk.egress.iter().flat_map(|egress| &egress.gateways).map(|gateway| first_hop(gateway, proxy_of(trunk)))
 }
 
-fn hop(gateway: &Gateway, proxy: Option<&Name>, target: ResolvedTarget) -> NextHop {
+fn build_hop(gateway: &Gateway, proxy: Option<&Name>, target: ResolvedTarget) -> NextHop {
     NextHop {
         gateway: Some(Arc::clone(&gateway.address)),
         host: Arc::clone(&gateway.address),
         uri: None,
-        route: proxy.map(|proxy| NextHop::route_through(proxy, target.transport)),
+        route: proxy.map(|proxy| NextHop::outbound_proxy_route(proxy, target.transport)),
         transport: target.transport,
         remote: target.address,
         flow: None,
@@ -114,7 +118,7 @@ fn hop(gateway: &Gateway, proxy: Option<&Name>, target: ResolvedTarget) -> NextH
 
 /// Describes the registrar of `trunk`, or its outbound proxy, as a gateway, so that it can be resolved like one. `None`
 /// if we do not register.
-pub(crate) fn registrar(trunk: &Trunk) -> Option<Gateway> {
+pub(crate) fn registrar_as_gateway(trunk: &Trunk) -> Option<Gateway> {
     let egress = trunk.egress.as_ref()?;
     let address = Arc::clone(egress.proxy.as_ref().unwrap_or(&egress.register.as_ref()?.registrar));
     Some(Gateway { address, transport: schema::Transport::Udp, priority: 1, weight: 1, ping_seconds: 0 })
@@ -123,7 +127,8 @@ pub(crate) fn registrar(trunk: &Trunk) -> Option<Gateway> {
 /// The transport of REGISTER. A carrier may accept calls only on the transport of the registration, so it follows the
 /// gateways unless it is configured. `None` leaves the choice to DNS (RFC 3263 §4.1).
 pub(crate) fn registration_transport(trunk: &Trunk) -> Option<Transport> {
-    let (egress, registrar) = (trunk.egress.as_ref()?, registrar(trunk)?);
+    let egress = trunk.egress.as_ref()?;
+    let registrar = registrar_as_gateway(trunk)?;
     let of_same_host = || {
         let same = first_hops(trunk).filter(|hop| hop.host_port().0.eq_ignore_ascii_case(registrar.host_port().0));
         same.min_by_key(|hop| (hop.address != registrar.address, hop.priority)).map(|hop| hop.transport)
@@ -157,20 +162,20 @@ pub(crate) async fn names_of(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: S
 fn name_of_caller(trunk: &Trunk, peer: SocketAddr) -> Option<Box<str>> {
     let ingress = trunk.ingress.as_ref()?;
     let may_be_there = ingress.from.is_empty() || ingress.from.iter().any(|block| block.holds(peer.ip()));
-    ingress.certificate.as_deref().filter(|_| may_be_there).map(Box::from)
+    if may_be_there { ingress.certificate.as_deref().map(Box::from) } else { None }
 }
 
 async fn names_of_gateways(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: SocketAddr) -> Vec<Box<str>> {
     let gateways = trunks.iter().flat_map(|trunk| first_hops(trunk));
     // DNS may select TLS for a registrar, regardless of the gateways' transport.
-    let registrars = trunks.iter().filter_map(|trunk| registrar(trunk));
+    let registrars = trunks.iter().filter_map(|trunk| registrar_as_gateway(trunk));
     let registrars = registrars.map(|registrar| Gateway { transport: schema::Transport::Tls, ..registrar });
     let secure = gateways.filter(is_secure).chain(registrars);
     let mut searches = JoinSet::new();
     for gateway in secure {
         let resolver = resolver.clone();
         searches.spawn(async move {
-            let hops = find(&resolver, std::slice::from_ref(&gateway), None, 0).await.unwrap_or_default();
+            let hops = resolve_gateways(&resolver, std::slice::from_ref(&gateway), None, 0).await.unwrap_or_default();
             let leads_there = hops.iter().any(|hop| hop.remote.ip() == peer.ip());
             leads_there.then(|| Box::<str>::from(gateway.host_port().0))
         });
@@ -220,7 +225,9 @@ mod tests {
     #[test]
     fn registration_follows_the_transport_of_the_gateways() {
         let transport = |gateways: &[Gateway], proxy: Option<&str>, transport| {
-            let (registrar, username, password) = ("ims.test".into(), "u".into(), "p".into());
+            let registrar = "ims.test".into();
+            let username = "u".into();
+            let password = "p".into();
             let row = schema::Registration {
                 registrar,
                 username,
@@ -230,7 +237,9 @@ mod tests {
                 transport,
                 same_source: false,
             };
-            let (gateways, proxy, register) = (gateways.to_vec(), proxy.map(Name::from), Some(row));
+            let gateways = gateways.to_vec();
+            let proxy = proxy.map(Name::from);
+            let register = Some(row);
             let egress = schema::Egress { gateways, proxy, register, ..schema::Egress::default() };
             registration_transport(&Trunk { egress: Some(egress), ..Trunk::named("carrier") })
         };
@@ -246,9 +255,9 @@ mod tests {
     #[test]
     fn addresses_need_no_resolver() {
         let gateways = [gateway("127.0.54.9:5070"), gateway("[::1]"), gateway("127.0.54.8")];
-        let hops = literal(&gateways, None).expect("all are addresses");
+        let hops = hops_without_dns(&gateways, None).expect("all are addresses");
         assert_eq!(remotes(&hops), ["127.0.54.9:5070", "[::1]:5060", "127.0.54.8:5060"]);
-        assert_eq!(literal(&[gateway("127.0.54.9"), gateway("carrier.test")], None), None);
+        assert_eq!(hops_without_dns(&[gateway("127.0.54.9"), gateway("carrier.test")], None), None);
     }
 
     #[tokio::test]
@@ -259,10 +268,10 @@ mod tests {
         let resolver = Resolver::new(&[silent.local_addr().expect("bound")], [(Transport::Udp, listener)]);
         let begun = Instant::now();
         let gateways = ["one.test", "two.test", "three.test:5060", "127.0.54.2"].map(gateway);
-        let hops = find(&resolver, &gateways, None, 1).await.expect("one is an address");
+        let hops = resolve_gateways(&resolver, &gateways, None, 1).await.expect("one is an address");
         assert_eq!(remotes(&hops), ["127.0.54.2:5060"]);
         testenv::timing::within("three silent names", begun.elapsed(), Duration::from_secs(5));
-        assert_eq!(find(&resolver, &gateways[..1], None, 1).await, Err(ResolveError::Unanswered));
+        assert_eq!(resolve_gateways(&resolver, &gateways[..1], None, 1).await, Err(ResolveError::Unanswered));
     }
     #[tokio::test]
     async fn a_peer_has_the_names_that_the_tables_give_its_address_over_tls() {

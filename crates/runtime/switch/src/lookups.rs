@@ -40,29 +40,33 @@ impl LookupClients {
     }
 
     /// Returns the outcome of a request if it is known at once. Otherwise `reply` gets it, within the lookup's timeout.
-    pub(crate) fn start(&self, request: Request, reply: impl FnOnce(Outcome) + Send + 'static) -> Option<Outcome> {
-        let server = self.server(&request.lookup);
+    pub(crate) fn start_lookup(
+        &self,
+        request: Request,
+        reply: impl FnOnce(Outcome) + Send + 'static,
+    ) -> Option<Outcome> {
+        let server = self.server_state(&request.lookup);
         let decision = server.client.lock().decide(supervise::now().mono, &request);
         let outcome = match decision {
             CacheOrQueryDecision::Query => {
                 supervise::spawn(async move {
-                    let outcome = server.query(&request).await.map_or_else(Outcome::Failed, Outcome::Answered);
-                    reply(server.counted(outcome));
+                    let outcome = server.query_server(&request).await.map_or_else(Outcome::Failed, Outcome::Answered);
+                    reply(server.count_outcome(outcome));
                 });
                 return None;
             }
             CacheOrQueryDecision::Probe => {
                 let server = Arc::clone(&server);
-                supervise::spawn(async move { server.query(&request).await });
+                supervise::spawn(async move { server.query_server(&request).await });
                 Outcome::Failed(Failure::BreakerOpen)
             }
             CacheOrQueryDecision::Skip => Outcome::Failed(Failure::BreakerOpen),
             CacheOrQueryDecision::Cached(answer) => Outcome::Cached(answer),
         };
-        Some(server.counted(outcome))
+        Some(server.count_outcome(outcome))
     }
 
-    fn server(&self, row: &Arc<Lookup>) -> Arc<LookupServerState> {
+    fn server_state(&self, row: &Arc<Lookup>) -> Arc<LookupServerState> {
         let mut servers = self.servers.lock();
         if let Some(server) = servers.get(&row.name).filter(|server| server.row == *row) {
             return Arc::clone(server);
@@ -90,11 +94,11 @@ impl LookupClients {
 
 impl LookupServerState {
     /// Queries the server, and reports the result to the cache and the circuit breaker.
-    async fn query(&self, request: &Request) -> Result<Answer, Failure> {
+    async fn query_server(&self, request: &Request) -> Result<Answer, Failure> {
         let started = Instant::now();
         let until = started + request.timeout();
         let result =
-            tokio::time::timeout_at(until, self.exchange(request, until)).await.unwrap_or(Err(Failure::Timeout));
+            tokio::time::timeout_at(until, self.send_request(request, until)).await.unwrap_or(Err(Failure::Timeout));
         let lookup = &*self.row.name;
         metrics::histogram!("tandem_lookup_seconds", "lookup" => lookup.to_owned()).record(started.elapsed());
         let transition = self.client.lock().record(supervise::now().mono, request, &result);
@@ -109,12 +113,12 @@ impl LookupServerState {
         result
     }
 
-    async fn exchange(&self, request: &Request, until: Instant) -> Result<Answer, Failure> {
+    async fn send_request(&self, request: &Request, until: Instant) -> Result<Answer, Failure> {
         match self.protocol.as_ref().ok_or(Failure::Unreachable)? {
             LookupProtocol::Sip { gateway, clients, resolver } => {
-                invite::query(clients, resolver, gateway, request, until).await
+                invite::query_redirect_server(clients, resolver, gateway, request, until).await
             }
-            LookupProtocol::Http(pool) => pool.query(request).await,
+            LookupProtocol::Http(pool) => pool.send_query(request).await,
             LookupProtocol::Enum { resolver, zone } => {
                 let records = resolver.enum_records(&naptr::domain(request.called, zone)).await;
                 naptr::answer(request, &records.ok_or(Failure::Unreachable)?)
@@ -122,7 +126,7 @@ impl LookupServerState {
         }
     }
 
-    fn counted(&self, outcome: Outcome) -> Outcome {
+    fn count_outcome(&self, outcome: Outcome) -> Outcome {
         let lookup = self.row.name.to_string();
         metrics::counter!("tandem_lookups_total", "lookup" => lookup, "outcome" => outcome.name()).increment(1);
         outcome

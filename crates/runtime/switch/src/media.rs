@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use transcoder::{Clip, PlaybackRequest};
 
 /// An arbitrary port for DNS lookups of media hosts. With a port, only address records are queried: see
-/// [`MediaRelayControl::locate`].
+/// [`MediaRelayControl::resolve_media_host`].
 const DNS_PLACEHOLDER_PORT: u16 = 9;
 
 /// The interface through which calls use the media relay.
@@ -50,7 +50,7 @@ pub(crate) struct MediaRelayControl {
 pub(crate) struct AudioClipCache(Mutex<Vec<(Sound, Arc<Clip>)>>);
 
 impl AudioClipCache {
-    fn of(&self, sound: Sound) -> Arc<Clip> {
+    fn clip_for_sound(&self, sound: Sound) -> Arc<Clip> {
         let mut clips = self.0.lock();
         if let Some((_, clip)) = clips.iter().find(|(known, _)| Arc::ptr_eq(known.ulaw(), sound.ulaw())) {
             return Arc::clone(clip);
@@ -88,7 +88,7 @@ impl MediaRelayControl {
     /// Allocates the `wanted` relay ports for a call, in its existing relay session or in a new one. `tap` supplies the
     /// packet capture for a new session. Only an emergency call gets the relay's reserved ports. Returns `None` if the
     /// allocation fails.
-    pub(crate) fn anchor(
+    pub(crate) fn allocate_ports(
         &self,
         id: ::call::CallId,
         me: &CallRef,
@@ -96,17 +96,18 @@ impl MediaRelayControl {
         is_emergency: bool,
         tap: impl FnOnce() -> Option<relay::RtcpTap>,
     ) -> Option<relay::StreamRtpAddresses> {
-        let ports = ports(wanted);
+        let ports = to_relay_port_requests(wanted);
         let holds_some = ports.iter().flatten().any(|port| port.held.is_some());
-        let given = match me.slot.media().filter(|_| holds_some) {
+        let session = if holds_some { me.slot.relay_session() } else { None };
+        let given = match session {
             _ if !(is_emergency || self.relay.has_spare(&ports) && self.may_allocate(id, wanted)) => {
                 Err(relay::Error::PortsExhausted)
             }
             Some(session) => self.relay.reallocate(session, &ports),
             None => {
-                let allocated = self.relay.allocate_for(&ports, events(me.clone()), tap());
+                let allocated = self.relay.allocate_for(&ports, event_sink_for_call(me.clone()), tap());
                 allocated.map(|allocation| {
-                    me.slot.set_media(allocation.id);
+                    me.slot.set_relay_session(allocation.id);
                     allocation.local
                 })
             }
@@ -127,38 +128,40 @@ impl MediaRelayControl {
 
     /// Passes a call's negotiated or offered SDP parameters to the relay.
     pub(crate) fn update_media(&self, slot: &CallSlot, media_update: &RelayStreamUpdate) {
-        let Some(session) = slot.media() else { return };
-        let mut update = update(media_update);
-        self.guard.restrict(&mut update);
+        let Some(session) = slot.relay_session() else { return };
+        let mut update = to_relay_update(media_update);
+        self.guard.remove_forbidden_addresses(&mut update);
         if self.relay.update(session, update).is_err() {
             metrics::counter!("tandem_queue_full_total", "queue" => "relay").increment(1);
         }
         if let Some(effect::UnresolvedMediaAddress { host: Some(host), port }) = media_update.unknown.clone() {
-            let (media, side, source) = (self.clone(), side(media_update.side), media_update.host);
-            supervise::spawn(async move { media.locate(session, side, (host, port), source).await });
+            let media = self.clone();
+            let side = to_relay_side(media_update.side);
+            let source = media_update.host;
+            supervise::spawn(async move { media.resolve_media_host(session, side, (host, port), source).await });
         }
     }
 
     /// Passes a call's request to its media engine.
     pub(crate) fn command_engine(&self, slot: &CallSlot, request: MediaEngineRequest) {
-        let Some(session) = slot.media() else { return };
+        let Some(session) = slot.relay_session() else { return };
         let command = match request {
             MediaEngineRequest::Configure(plan) => MediaEngineCommand::Configure(plan),
-            MediaEngineRequest::Info { from, digit } => MediaEngineCommand::Info { from: side(from), digit },
+            MediaEngineRequest::Info { from, digit } => MediaEngineCommand::Info { from: to_relay_side(from), digit },
             MediaEngineRequest::Play { to, playback } => {
                 let with_clip = |effect::Playback { sound, offset, repeats }| PlaybackRequest {
-                    clip: self.clips.of(sound),
+                    clip: self.clips.clip_for_sound(sound),
                     offset,
                     repeats,
                 };
-                MediaEngineCommand::Play { to: side(to), playback: playback.map(with_clip) }
+                MediaEngineCommand::Play { to: to_relay_side(to), playback: playback.map(with_clip) }
             }
         };
         self.relay.command_engine(session, command);
     }
 
     /// Resolves a host name from an SDP (RFC 8866 §5.7). If that fails, the relay latches onto the party's audio.
-    async fn locate(
+    async fn resolve_media_host(
         &self,
         session: relay::SessionId,
         side: Side,
@@ -179,40 +182,40 @@ impl MediaRelayControl {
     }
 
     /// Starts monitoring the audio when the call is answered.
-    pub(crate) fn watch(&self, slot: &CallSlot) {
-        if let Some(session) = slot.media() {
+    pub(crate) fn start_audio_monitoring(&self, slot: &CallSlot) {
+        if let Some(session) = slot.relay_session() {
             self.relay.watch(session);
         }
     }
 
     /// Requests the statistics so far.
-    pub(crate) fn measure(&self, slot: &CallSlot) {
-        if let Some(session) = slot.media() {
+    pub(crate) fn request_statistics(&self, slot: &CallSlot) {
+        if let Some(session) = slot.relay_session() {
             self.relay.measure(session);
         }
     }
 
     /// Starts measuring anew, because another party has answered on that side.
-    pub(crate) fn transfer(&self, slot: &CallSlot, replaced: MediaSide) {
-        if let Some(session) = slot.media() {
-            self.relay.transfer(session, side(replaced));
+    pub(crate) fn restart_statistics(&self, slot: &CallSlot, replaced: MediaSide) {
+        if let Some(session) = slot.relay_session() {
+            self.relay.transfer(session, to_relay_side(replaced));
         }
     }
 
     /// Releases a call's ports and returns whether it had any.
-    pub(crate) fn free(&self, slot: &CallSlot) -> bool {
-        let Some(session) = slot.take_media() else { return false };
+    pub(crate) fn release_ports(&self, slot: &CallSlot) -> bool {
+        let Some(session) = slot.take_relay_session() else { return false };
         self.relay.release(session);
         true
     }
 }
 
 /// The sink that forwards a session's events to its call. It runs on the packet thread, so it only queues them.
-fn events(call: CallRef) -> EventSink {
+fn event_sink_for_call(call: CallRef) -> EventSink {
     Box::new(move |event| {
         let input = match event {
             // The first stream is the audio; the call ignores the others.
-            SessionEvent::FirstPacket { side, stream: 0 } => Input::MediaHeard(media_side(side)),
+            SessionEvent::FirstPacket { side, stream: 0 } => Input::MediaHeard(to_media_side(side)),
             SessionEvent::FirstPacket { .. } => return,
             SessionEvent::Silence { quiet } => Input::MediaSilent { quiet },
             SessionEvent::Gaps(gaps) => {
@@ -224,30 +227,30 @@ fn events(call: CallRef) -> EventSink {
                 call.cast(CallMessage::Quiet(quiet));
                 return;
             }
-            SessionEvent::Unreadable { side } => Input::MediaUnreadable(media_side(side)),
+            SessionEvent::Unreadable { side } => Input::MediaUnreadable(to_media_side(side)),
             SessionEvent::Progress { side, stream, progress } => {
-                Input::MediaProgress { side: media_side(side), stream: stream.into(), progress }
+                Input::MediaProgress { side: to_media_side(side), stream: stream.into(), progress }
             }
             SessionEvent::Secured { side, stream, ours, theirs } => {
-                Input::MediaSecured { side: media_side(side), stream: stream.into(), ours, theirs }
+                Input::MediaSecured { side: to_media_side(side), stream: stream.into(), ours, theirs }
             }
             SessionEvent::Renews { side, stream } => {
-                Input::MediaRenews { side: media_side(side), stream: stream.into() }
+                Input::MediaRenews { side: to_media_side(side), stream: stream.into() }
             }
             SessionEvent::Insecure { side, reason, .. } => {
                 tracing::info!(%reason, "media: ICE or DTLS failed");
-                Input::MediaInsecure { side: media_side(side), reason: insecure(&reason) }
+                Input::MediaInsecure { side: to_media_side(side), reason: dtls_failure_reason(&reason) }
             }
-            SessionEvent::Digit { to, digit } => Input::MediaDigit { to: media_side(to), digit },
-            SessionEvent::Measured(stats) => Input::MediaMeasured(Box::new(figures(&stats))),
-            SessionEvent::Released(stats) => Input::MediaFreed(Box::new(figures(&stats))),
+            SessionEvent::Digit { to, digit } => Input::MediaDigit { to: to_media_side(to), digit },
+            SessionEvent::Measured(stats) => Input::MediaMeasured(Box::new(to_media_stats(&stats))),
+            SessionEvent::Released(stats) => Input::MediaFreed(Box::new(to_media_stats(&stats))),
         };
         call.cast(CallMessage::Input(Box::new(input)));
     })
 }
 
 /// Why a DTLS handshake produced no keys, for the CDR.
-const fn insecure(reason: &KeyExchangeError) -> &'static str {
+const fn dtls_failure_reason(reason: &KeyExchangeError) -> &'static str {
     match reason {
         KeyExchangeError::Unreachable => "no ICE check has arrived",
         KeyExchangeError::WrongPassword => "ICE checks with another password",
@@ -259,7 +262,7 @@ const fn insecure(reason: &KeyExchangeError) -> &'static str {
     }
 }
 
-fn media_side(side: Side) -> MediaSide {
+fn to_media_side(side: Side) -> MediaSide {
     match side {
         Side::A => MediaSide::A,
         Side::B => MediaSide::B,
@@ -267,7 +270,7 @@ fn media_side(side: Side) -> MediaSide {
 }
 
 /// Converts a call's side to the relay's type.
-pub(crate) const fn side(side: MediaSide) -> Side {
+pub(crate) const fn to_relay_side(side: MediaSide) -> Side {
     match side {
         MediaSide::A => Side::A,
         MediaSide::B => Side::B,
@@ -275,12 +278,12 @@ pub(crate) const fn side(side: MediaSide) -> Side {
 }
 
 /// Converts a call's port requests to the relay's type.
-fn ports(wanted: &RelayPortRequests) -> SmallVec<[[PortRequest; 2]; 1]> {
+fn to_relay_port_requests(wanted: &RelayPortRequests) -> SmallVec<[[PortRequest; 2]; 1]> {
     wanted.iter().map(|sides| sides.map(|port| PortRequest { peer: port.peer, held: port.held })).collect()
 }
 
 /// Converts one side of one stream to a relay update.
-fn update(update: &RelayStreamUpdate) -> StreamSdpUpdate {
+fn to_relay_update(update: &RelayStreamUpdate) -> StreamSdpUpdate {
     let payload = |p: &::call::effect::NegotiatedPayloadType| NegotiatedPayloadType {
         number: p.number,
         forward_as: p.forward_as,
@@ -289,7 +292,7 @@ fn update(update: &RelayStreamUpdate) -> StreamSdpUpdate {
     };
     StreamSdpUpdate {
         stream: u8::try_from(update.stream).unwrap_or(u8::MAX),
-        side: side(update.side),
+        side: to_relay_side(update.side),
         stage: match update.stage {
             effect::NegotiationStage::Agreed => NegotiationStage::Agreed,
             effect::NegotiationStage::Offered { to_new } => NegotiationStage::Offered { to_new },
@@ -328,17 +331,17 @@ fn update(update: &RelayStreamUpdate) -> StreamSdpUpdate {
     }
 }
 
-fn figures(stats: &FinalSessionStats) -> MediaStats {
+fn to_media_stats(stats: &FinalSessionStats) -> MediaStats {
     let side = |side: Side| {
         stats
             .side(side)
-            .map(|it| side_figures(it, stats.gaps[side.index()], stats.muted_ms[side.index()]))
+            .map(|it| to_side_stats(it, stats.gaps[side.index()], stats.muted_ms[side.index()]))
             .unwrap_or_default()
     };
     MediaStats { a: side(Side::A), b: side(Side::B), monitored_ms: stats.monitored_ms, stalled_ms: stats.stalled_ms }
 }
 
-fn side_figures(side: &relay::SideStats, gaps: relay::AudioGaps, muted_ms: u32) -> MediaSideStats {
+fn to_side_stats(side: &relay::SideStats, gaps: relay::AudioGaps, muted_ms: u32) -> MediaSideStats {
     MediaSideStats {
         packets: side.packets,
         bytes: side.bytes,

@@ -116,7 +116,7 @@ impl Default for Environment {
 
 /// A running node.
 pub struct Node {
-    parts: Arc<Components>,
+    components: Arc<Components>,
     root: ActorRef<StatusRequest>,
     ended: JoinHandle<()>,
     tree: Tree,
@@ -126,7 +126,7 @@ pub struct Node {
     registrations: Registrations,
     receiver: Arc<MeshMessageReceiver>,
     #[allow(dead_code, reason = "held as long as the node runs")]
-    claim: DataDirLock,
+    data_dir_lock: DataDirLock,
 }
 
 impl Node {
@@ -136,17 +136,17 @@ impl Node {
     /// # Errors
     /// [`Error`] names the component and the cause.
     pub async fn start(options: NodeOptions) -> Result<Self, Error> {
-        Self::start_in(Tree::default(), options).await
+        Self::start_in_tree(Tree::default(), options).await
     }
 
     /// As [`Node::start`], in a tree that already has services.
     ///
     /// # Errors
     /// As [`Node::start`].
-    pub async fn start_in(tree: Tree, options: NodeOptions) -> Result<Self, Error> {
-        let claim = DataDirLock::new(&options.data_dir)?;
+    pub async fn start_in_tree(tree: Tree, options: NodeOptions) -> Result<Self, Error> {
+        let data_dir_lock = DataDirLock::new(&options.data_dir)?;
         let transports = Transports::bind(options.sip.clone(), &*options.environment.net)?;
-        let locals = locals(&transports, &options.media);
+        let locals = local_listeners(&transports, &options.media);
         let mut media = relay::Options { routes: locals.routes.clone(), ..options.media.clone() };
         media.clock = || supervise::now().mono;
         if !media.still {
@@ -160,28 +160,28 @@ impl Node {
             data_dir: options.data_dir.clone(),
             node: options.name.clone(),
             site: options.site.clone(),
-            alone: options.mesh.is_none(),
+            is_standalone: options.mesh.is_none(),
             file_every: options.file_every,
             memory: options.environment.storage.as_ref().map(|memory| memory.records.clone()),
         })?;
-        let contacts = contacts(&options).await?;
-        let (parts, registrations, dispatcher) =
-            assemble(&options, &others, transports, locals, (relay, contacts, cdr));
-        registrations.trust_stored();
-        receiver.open(Arc::clone(&parts.calls), Arc::clone(&dispatcher), registrations.clone());
+        let contacts = load_registered_contacts(&options).await?;
+        let (components, registrations, dispatcher) =
+            assemble_components(&options, &others, transports, locals, (relay, contacts, cdr));
+        registrations.exempt_stored_registrations_from_bans();
+        receiver.start_dispatching(Arc::clone(&components.calls), Arc::clone(&dispatcher), registrations.clone());
         let names = (options.name.clone(), options.site.clone());
-        let plan = call_path::plan(&parts, names, &registrations, dispatcher, others);
+        let plan = call_path::supervision_plan(&components, names, &registrations, dispatcher, others);
         // The cluster's refusal surfaces as a generic actor failure, so report the refusal itself.
-        let refusal = || parts.cluster.mesh().and_then(mesh::Handle::refusal);
+        let refusal = || components.cluster.mesh().and_then(mesh::Handle::refusal);
         let spawned = Actor::spawn(None, Supervisor, plan).await;
         let (root, ended) = spawned.map_err(|error| refusal().map_or_else(|| error.into(), Error::Mesh))?;
         let is_witness = options.mesh.as_ref().is_some_and(|mesh| mesh.witness);
         tree.attach("node", root.get_cell());
-        let mut drains = shutdown::services(&parts.calls, &options.data_dir);
-        drains.insert(0, uplink::service(&parts.calls, &options.data_dir, is_witness));
-        drains.push(crate::calls::visits::service(&parts.calls));
+        let mut drains = shutdown::drain_services(&components.calls, &options.data_dir);
+        drains.insert(0, uplink::monitor_service(&components.calls, &options.data_dir, is_witness));
+        drains.push(crate::calls::visits::distribution_service(&components.calls));
         let drains = tree.start(drains).await;
-        Ok(Self { parts, root, ended, tree, drains, options, registrations, receiver, claim })
+        Ok(Self { components, root, ended, tree, drains, options, registrations, receiver, data_dir_lock })
     }
 
     /// The supervision tree.
@@ -191,14 +191,14 @@ impl Node {
     }
 
     /// Sets the handler for other nodes' queries about this node's live state.
-    pub fn answer_with(&self, handler: Arc<dyn NodeQueryHandler>) {
-        self.receiver.answer_with(handler);
+    pub fn set_query_handler(&self, handler: Arc<dyn NodeQueryHandler>) {
+        self.receiver.set_query_handler(handler);
     }
 
     /// The node's components.
     #[must_use]
-    pub const fn parts(&self) -> &Arc<Components> {
-        &self.parts
+    pub const fn components(&self) -> &Arc<Components> {
+        &self.components
     }
 
     /// The registrar's entry point for REGISTERs.
@@ -209,7 +209,7 @@ impl Node {
 
     /// The root supervisor.
     #[cfg(test)]
-    pub(crate) fn root(&self) -> ractor::ActorCell {
+    pub(crate) fn root_supervisor(&self) -> ractor::ActorCell {
         self.root.get_cell()
     }
 
@@ -221,48 +221,48 @@ impl Node {
 
     /// Returns when the node cannot continue: with `None` if its supervision tree has failed and the process should be
     /// restarted, or with the error if the cluster has permanently rejected it.
-    pub async fn failed(&mut self) -> Option<Error> {
+    pub async fn wait_for_failure(&mut self) -> Option<Error> {
         tokio::select! {
             _ = &mut self.ended => None,
-            error = self.parts.cluster.expelled() => Some(error.into()),
+            error = self.components.cluster.wait_until_expelled() => Some(error.into()),
         }
     }
 
     /// The number of active calls.
     #[must_use]
-    pub fn calls(&self) -> usize {
-        self.parts.calls.carried()
+    pub fn active_call_count(&self) -> usize {
+        self.components.calls.active_call_count()
     }
 
     /// Stops accepting calls and drains the node for at most `timeout`. Calls move to other nodes or, if there are
     /// none, are left to end. Returns the number remaining, which [`Node::stop`] then ends.
     pub fn drain(&self, timeout: Duration) -> impl Future<Output = usize> + Send + use<> {
-        shutdown::empty(Arc::clone(&self.parts.calls), self.options.data_dir.clone(), timeout)
+        shutdown::drain_for_shutdown(Arc::clone(&self.components.calls), self.options.data_dir.clone(), timeout)
     }
 
     /// Ends every call with a BYE and a CDR, waits at most `timeout` for them, and stops the supervision tree.
     pub async fn stop(self, timeout: Duration) {
         self.drains.stop().await;
-        self.parts.calls.stopping.store(true, Ordering::Relaxed);
-        calls::hangup_all(&self.parts.calls, "shutdown");
+        self.components.calls.is_stopping.store(true, Ordering::Relaxed);
+        calls::hangup_all(&self.components.calls, "shutdown");
         let deadline = tokio::time::Instant::now() + timeout;
-        let is_busy = || !self.parts.calls.directory.is_empty() || self.parts.cdr.deferred_len() > 0;
+        let is_busy = || !self.components.calls.directory.is_empty() || self.components.cdr.deferred_row_count() > 0;
         while is_busy() && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        self.parts.subscriptions.end();
-        self.parts.trunks.leave().await;
+        self.components.subscriptions.end_for_shutdown();
+        self.components.trunks.stop_and_unregister().await;
         // Do this while the mesh is still running; otherwise the others would wait until they declare this node dead.
-        match self.parts.cluster.mesh() {
+        match self.components.cluster.mesh() {
             Some(mesh) => mesh.retire().await,
-            None => self.parts.tables.hand_over().await,
+            None => self.components.tables.hand_over().await,
         }
-        self.parts.calls.replication.stop();
-        if self.parts.cluster.mesh().and_then(mesh::Handle::refusal).is_some() {
-            self.parts.cdr.disown();
+        self.components.calls.replication.stop_tasks();
+        if self.components.cluster.mesh().and_then(mesh::Handle::refusal).is_some() {
+            self.components.cdr.mark_node_removed();
         }
-        self.parts.contacts.written().await;
-        self.parts.transports.flush().await;
+        self.components.contacts.wait_until_written().await;
+        self.components.transports.flush().await;
         self.root.stop(Some("shutdown".to_owned()));
         let _ = self.ended.await;
     }
@@ -270,7 +270,7 @@ impl Node {
 
 /// Loads the registrations that the node stored before its restart. It reads all of them from disk, so it uses a
 /// blocking thread.
-async fn contacts(options: &NodeOptions) -> Result<RegisteredContacts, Error> {
+async fn load_registered_contacts(options: &NodeOptions) -> Result<RegisteredContacts, Error> {
     if options.environment.storage.is_some() {
         return Ok(RegisteredContacts::default());
     }
@@ -280,7 +280,7 @@ async fn contacts(options: &NodeOptions) -> Result<RegisteredContacts, Error> {
 
 /// The node's configuration tables, and the mesh (connections to the other nodes) that replicates them.
 struct ClusterServices {
-    keeper: raft_store::Tables,
+    table_store: raft_store::Tables,
     tables: raft_store::Handle,
     mesh: Option<mesh::SpawnableService>,
 }
@@ -298,7 +298,8 @@ impl ClusterServices {
             Some(memory) => raft_store::Storage::MemoryStore(memory.tables.clone()),
             None => raft_store::Storage::Disk(options.data_dir.join("tables")),
         };
-        let mesh = options.mesh.clone().map(|options| Mesh::new(surrounded(options, locals, net))).transpose()?;
+        let mesh =
+            options.mesh.clone().map(|options| Mesh::new(complete_mesh_options(options, locals, net))).transpose()?;
         let (alone, transport) = match &mesh {
             Some(mesh) => (None, mesh.transport()),
             None => {
@@ -312,16 +313,16 @@ impl ClusterServices {
             keys: options.keys.clone(),
             ..raft_store::Options::meshed(storage)
         };
-        let (keeper, tables) = raft_store::Tables::open_apart(stored, transport).await?;
+        let (table_store, tables) = raft_store::Tables::open_apart(stored, transport).await?;
         let mesh =
             mesh.map(|mesh| mesh.service(tables.clone(), Arc::clone(receiver) as Arc<dyn mesh::NodeMessageHandler>));
-        Ok(Self { keeper, tables, mesh })
+        Ok(Self { table_store, tables, mesh })
     }
 }
 
 /// Completes the mesh options with the clock that the actors use, and with this node's SIP addresses, which other nodes
 /// probe when they cannot reach it over the mesh.
-fn surrounded(
+fn complete_mesh_options(
     mut options: mesh::Options,
     locals: &LocalListeners,
     net: &Arc<dyn transport::net::UdpSocketFactory>,
@@ -333,7 +334,7 @@ fn surrounded(
     options
 }
 
-fn locals(transports: &Transports, media: &relay::Options) -> LocalListeners {
+fn local_listeners(transports: &Transports, media: &relay::Options) -> LocalListeners {
     let local = |(transport, bound, advertised): (sip::Transport, SocketAddr, SocketAddr)| LocalListener {
         transport,
         bound,
@@ -345,16 +346,16 @@ fn locals(transports: &Transports, media: &relay::Options) -> LocalListeners {
         sip: transports.locals().into_iter().map(local).collect(),
         networks: media.local.iter().filter_map(network).collect(),
         // A simulation must not depend on the machine's routes.
-        routes: transport::routes::for_addresses(&bound, &media.addresses).filter(|_| !media.still),
+        routes: if media.still { None } else { transport::routes::for_addresses(&bound, &media.addresses) },
     }
 }
 
 /// Sets the call settings once the cluster is known. All nodes sign challenges with the same secret, so any can verify
 /// another's. SRTP keys come from a secret private to this node.
-fn settle(calls: &Calls) {
-    let secret = calls.cluster.replicated().secret;
+fn set_call_settings(calls: &Calls) {
+    let secret = calls.cluster.replicated_state().secret;
     let media = &calls.effects.media;
-    calls.contexts.settle(Settings {
+    calls.contexts.store_settings(Settings {
         challenger: Challenger::new(secret, schema::DEFAULT_REALM, NONCE_LIFETIME),
         auth: Arc::clone(&calls.contexts.auth),
         callbacks: Arc::clone(&calls.effects.callbacks.list),
@@ -362,20 +363,20 @@ fn settle(calls: &Calls) {
         stir: Arc::clone(&calls.effects.repositories.service),
         quality: Arc::clone(&calls.effects.trunks.quality),
         loops: Arc::clone(&calls.effects.trunks.loops),
-        key_secret: Some(SrtpDerivationSecret::new(random::with(|random| random.random()))),
+        key_secret: Some(SrtpDerivationSecret::new(random::with_generator(|random| random.random()))),
         clear_keys: media.clear_keys,
         engine_budget: Arc::clone(media.relay.budget()),
         fingerprint: media.relay.identity().map(|identity| identity.fingerprint().to_string().into()),
         ..Settings::default()
     });
-    calls.cluster.refresh();
+    calls.cluster.refresh_call_id_shards();
 }
 
 /// Waits until the cluster is known. A previous member continues immediately with its last tables, even if the others
 /// are unreachable; a new node waits until it is admitted.
-async fn enter(calls: &Calls) -> Result<(), Error> {
+async fn wait_for_cluster(calls: &Calls) -> Result<(), Error> {
     let mut changes = calls.contexts.tables.cluster_watch();
-    while calls.cluster.replicated().id.is_empty() {
+    while calls.cluster.replicated_state().id.is_empty() {
         let changed =
             async { changes.changed().await.map_err(|_| Error::Tables(raft_store::TableStoreError::Stopped)) };
         match calls.cluster.mesh() {
@@ -386,27 +387,25 @@ async fn enter(calls: &Calls) -> Result<(), Error> {
             None => changed.await?,
         }
     }
-    settle(calls);
+    set_call_settings(calls);
     Ok(())
 }
 
 /// Constructs the node's components and connects them to each other, without starting any.
-fn assemble(
+fn assemble_components(
     options: &NodeOptions,
     others: &ClusterServices,
     transports: Arc<Transports>,
     locals: LocalListeners,
     (relay, contacts, cdr): (relay::Handle, RegisteredContacts, cdr_log::Handle),
 ) -> (Arc<Components>, Registrations, Arc<SipDispatcher>) {
-    let (tables, locals) = (others.tables.clone(), Arc::new(locals));
+    let tables = others.tables.clone();
+    let locals = Arc::new(locals);
     let cluster = Arc::new(Cluster::new(tables.clone(), others.mesh.as_ref().map(mesh::SpawnableService::handle)));
     let resolver = Resolver::new(&options.name_servers, locals.sip.iter().map(|local| (local.transport, local.bound)));
     let contexts = Arc::new(CallContextFactory::new(tables.clone(), Arc::clone(&locals)));
-    let listeners: Vec<_> =
-        transports.locals().into_iter().flat_map(|(_, bound, advertised)| [bound, advertised]).collect();
-    tables.set_listeners(listeners.iter().map(std::net::SocketAddr::ip).collect());
-    let guard = Arc::new(DestinationAddressGuard::new(options.destinations.clone(), &listeners, &options.media));
-    let outlet = Arc::new(SipSender {
+    let guard = Arc::new(guard_own_listeners(options, &transports, &tables));
+    let sip_sender = Arc::new(SipSender {
         guard: Arc::clone(&guard),
         tables: tables.clone(),
         transports: Arc::clone(&transports),
@@ -415,20 +414,19 @@ fn assemble(
         messages: Arc::default(),
         register_tracer: Arc::default(),
     });
-    let clients = Arc::new(ClientTransactions::new(Arc::clone(&outlet), Arc::clone(&contexts)));
-    let (kept, stall) = (Arc::new(ReplicaStore::default()), Arc::new(ProcessStallDetector::default()));
-    let asking = (Arc::clone(&clients), resolver.clone());
-    let trunks = Arc::new(Trunks::new(tables.clone(), Arc::clone(&cluster), Arc::clone(&kept), asking));
-    let registrar = Arc::new(Registrar::new(contacts.clone(), Arc::clone(&contexts), Arc::clone(&outlet)));
+    let clients = Arc::new(ClientTransactions::new(Arc::clone(&sip_sender), Arc::clone(&contexts)));
+    let replica_store = Arc::new(ReplicaStore::default());
+    let stall = Arc::new(ProcessStallDetector::default());
+    let sip_clients = (Arc::clone(&clients), resolver.clone());
+    let trunks = Arc::new(Trunks::new(tables.clone(), Arc::clone(&cluster), Arc::clone(&replica_store), sip_clients));
+    let registrar = Arc::new(Registrar::new(contacts.clone(), Arc::clone(&contexts), Arc::clone(&sip_sender)));
     let credit = Arc::new(CreditAllocations::new(tables.clone(), Arc::clone(&cluster)));
-    let collectors =
-        (options.hep.clone().map(hep::HepCaptureQueue::new), options.otlp.clone().map(otlp::SpanQueue::new));
-    let traces = Arc::new(NodeTracer::new(options.ladder, collectors.0, collectors.1));
+    let traces = Arc::new(build_tracer(options));
     let media = MediaRelayControl::new(relay.clone(), resolver.clone(), guard, options.clear_keys);
     let effects = CallEffectExecutor {
         lookups: crate::lookups::LookupClients::new(tables.clone(), Arc::clone(&clients), resolver.clone()),
         callbacks: crate::cluster::callbacks::SharedEmergencyCallbacks::default(),
-        outlet: Arc::clone(&outlet),
+        sip_sender: Arc::clone(&sip_sender),
         trunks: Arc::clone(&trunks),
         registrar: Arc::clone(&registrar),
         streams: crate::streams::WebSocketAudioStreams::new(tables.clone(), &media),
@@ -442,10 +440,10 @@ fn assemble(
         repositories: crate::repositories::StirRepositoryClient::new(options.stir.clone()),
         traces: Arc::clone(&traces),
     };
-    let calls = Calls::new(MAX_LIVE_CALLS, contexts, Arc::new(effects), (kept, Arc::clone(&stall)));
+    let calls = Calls::new(MAX_LIVE_CALLS, contexts, Arc::new(effects), (replica_store, Arc::clone(&stall)));
     let registrations = Registrations::new(registrar);
     let dispatcher = SipDispatcher::new(Arc::clone(&calls), registrations.clone(), clients);
-    let parts = Components {
+    let components = Components {
         subscriptions: Arc::clone(&dispatcher.subscriptions),
         fraud: Arc::clone(&calls.effects.fraud),
         test_calls: Arc::clone(&calls.contexts.test_calls),
@@ -463,8 +461,26 @@ fn assemble(
         tables,
         cluster,
         transports,
-        messages: Arc::clone(&outlet.messages),
+        messages: Arc::clone(&sip_sender.messages),
         stall,
     };
-    (Arc::new(parts), registrations, dispatcher)
+    (Arc::new(components), registrations, dispatcher)
+}
+
+/// Keeps both the tables and all outgoing traffic from naming this node's own listeners as a destination.
+fn guard_own_listeners(
+    options: &NodeOptions,
+    transports: &Transports,
+    tables: &raft_store::Handle,
+) -> DestinationAddressGuard {
+    let listeners: Vec<_> =
+        transports.locals().into_iter().flat_map(|(_, bound, advertised)| [bound, advertised]).collect();
+    tables.set_listeners(listeners.iter().map(std::net::SocketAddr::ip).collect());
+    DestinationAddressGuard::new(options.destinations.clone(), &listeners, &options.media)
+}
+
+fn build_tracer(options: &NodeOptions) -> NodeTracer {
+    let hep_queue = options.hep.clone().map(hep::HepCaptureQueue::new);
+    let span_queue = options.otlp.clone().map(otlp::SpanQueue::new);
+    NodeTracer::new(options.ladder, hep_queue, span_queue)
 }

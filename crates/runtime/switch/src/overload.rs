@@ -29,11 +29,11 @@ pub(crate) struct Overload {
     /// Whether a new request has arrived since the last measurement.
     has_requests: AtomicBool,
     /// When the next measurement of the scheduler's delay is due, in microseconds; 0 before the first.
-    due: AtomicU64,
+    next_tick_us: AtomicU64,
     /// How late the last measurement tick ran, in microseconds.
-    lag: AtomicU64,
+    last_delay_us: AtomicU64,
     /// The longest delay measured since the metrics were last published, in microseconds.
-    longest: AtomicU64,
+    longest_delay_us: AtomicU64,
     /// See [`Self::last_delayed_request`], in microseconds; 0 before the first.
     delayed_at: AtomicU64,
     /// Hashes of rejected requests; allocated at the first rejection.
@@ -51,7 +51,7 @@ impl Overload {
     /// Decides whether to admit a new request that has `waited` in its socket. `key` is a hash that its retransmissions
     /// share. `classify` is only called while the node is falling behind; it returns `None` for a request that must be
     /// admitted.
-    pub(crate) fn decide(
+    pub(crate) fn decide_admission(
         &self,
         key: u64,
         waited: Duration,
@@ -59,7 +59,7 @@ impl Overload {
     ) -> AdmissionDecision {
         let now = supervise::now().mono;
         self.has_requests.store(true, Relaxed);
-        let delay = waited.max(self.overdue(now)).max(Duration::from_micros(self.lag.load(Relaxed)));
+        let delay = waited.max(self.tick_delay(now)).max(Duration::from_micros(self.last_delay_us.load(Relaxed)));
         let slot = (key % OVERLOAD_REJECTION_TABLE_SLOTS as u64) as usize;
         // A retransmission that has crossed its 503 must not start a call that the caller has given up.
         if self.rejected.get().is_some_and(|rejected| rejected[slot].load(Relaxed) == key) {
@@ -68,7 +68,7 @@ impl Overload {
         if delay < TARGET_QUEUE_DELAY && !self.is_engaged.load(Relaxed) {
             return AdmissionDecision::Admit;
         }
-        self.longest.fetch_max(micros(delay), Relaxed);
+        self.longest_delay_us.fetch_max(micros(delay), Relaxed);
         if delay >= TAKEOVER_THROTTLE_QUEUE_DELAY {
             self.delayed_at.store(now.as_micros(), Relaxed);
         }
@@ -91,7 +91,7 @@ impl Overload {
     }
 
     /// The trunks, their accounts and the SIP users that are losing calls.
-    pub(crate) fn affected(&self, view: &View) -> Vec<Subject> {
+    pub(crate) fn list_affected_parties(&self, view: &View) -> Vec<Subject> {
         let subjects = |source: &FairShareGroup| match source {
             FairShareGroup::Trunk(name) => {
                 let account = view.trunk(name).and_then(|trunk| trunk.account.clone());
@@ -103,41 +103,43 @@ impl Overload {
         self.controller.lock().losing().flat_map(subjects).flatten().collect()
     }
 
-    /// Sets when [`Self::tick`] should run next.
+    /// Sets when [`Self::measure_scheduler_delay`] should run next.
     pub(crate) fn expect_tick(&self, due: Instant) {
-        self.due.store(due.as_micros(), Relaxed);
+        self.next_tick_us.store(due.as_micros(), Relaxed);
     }
 
     /// Measures how long work waits for a thread. A task that is scheduled like any other must run this when it is due;
     /// how late it runs is the measurement. Returns whether new requests are arriving, which need frequent
     /// measurements.
-    pub(crate) fn tick(&self, now: Instant) -> bool {
-        let lag = micros(self.overdue(now));
-        self.lag.store(lag, Relaxed);
-        self.longest.fetch_max(lag, Relaxed);
+    pub(crate) fn measure_scheduler_delay(&self, now: Instant) -> bool {
+        let lag = micros(self.tick_delay(now));
+        self.last_delay_us.store(lag, Relaxed);
+        self.longest_delay_us.fetch_max(lag, Relaxed);
         let mut published = self.published.lock();
         if now.since(published.at) >= OVERLOAD_METRICS_INTERVAL {
-            *published = PublishedOverloadState { at: now, is_overloaded: self.publish(now, published.is_overloaded) };
+            *published =
+                PublishedOverloadState { at: now, is_overloaded: self.publish_metrics(now, published.is_overloaded) };
         }
         self.has_requests.swap(false, Relaxed)
     }
 
-    fn overdue(&self, now: Instant) -> Duration {
-        match self.due.load(Relaxed) {
+    fn tick_delay(&self, now: Instant) -> Duration {
+        match self.next_tick_us.load(Relaxed) {
             0 => Duration::ZERO,
             due => now.since(Instant::from_micros(due)),
         }
     }
 
     /// Publishes the overload metrics, and returns whether the node is overloaded.
-    fn publish(&self, now: Instant, was_overloaded: bool) -> bool {
+    fn publish_metrics(&self, now: Instant, was_overloaded: bool) -> bool {
         let mut controller = self.controller.lock();
         controller.advance(now);
         self.is_engaged.store(controller.is_engaged(), Relaxed);
-        let (level, is_overloaded) = (controller.level(), controller.is_overloaded());
+        let level = controller.level();
+        let is_overloaded = controller.is_overloaded();
         let heaviest = controller.heaviest().cloned();
         drop(controller);
-        let delay = Duration::from_micros(self.longest.swap(0, Relaxed));
+        let delay = Duration::from_micros(self.longest_delay_us.swap(0, Relaxed));
         metrics::gauge!("tandem_overload_level").set(level);
         metrics::gauge!("tandem_queue_delay_seconds").set(delay);
         if is_overloaded && !was_overloaded {
@@ -164,7 +166,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_rejected_request_stays_rejected_and_an_exempt_one_never_is() {
-        let (overload, late) = (Overload::default(), Duration::from_millis(300));
+        let overload = Overload::default();
+        let late = Duration::from_millis(300);
         let call = |delay| {
             Some(AdmissionRequest {
                 source: FairShareGroup::Unidentified,
@@ -175,17 +178,18 @@ mod tests {
         };
         for key in 1..=200 {
             tokio::time::advance(Duration::from_millis(10)).await;
-            overload.decide(key, late, call);
+            overload.decide_admission(key, late, call);
         }
-        assert_ne!(overload.decide(201, late, call), AdmissionDecision::Admit);
-        assert_eq!(overload.decide(202, late, |_| None), AdmissionDecision::Admit);
-        assert_eq!(overload.decide(203, Duration::ZERO, call), AdmissionDecision::Admit);
-        assert_ne!(overload.decide(201, Duration::ZERO, call), AdmissionDecision::Admit);
+        assert_ne!(overload.decide_admission(201, late, call), AdmissionDecision::Admit);
+        assert_eq!(overload.decide_admission(202, late, |_| None), AdmissionDecision::Admit);
+        assert_eq!(overload.decide_admission(203, Duration::ZERO, call), AdmissionDecision::Admit);
+        assert_ne!(overload.decide_admission(201, Duration::ZERO, call), AdmissionDecision::Admit);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_deferred_request_is_admitted_when_it_is_retransmitted() {
-        let (overload, late) = (Overload::default(), Duration::from_millis(400));
+        let overload = Overload::default();
+        let late = Duration::from_millis(400);
         let call = |delay| {
             Some(AdmissionRequest {
                 source: FairShareGroup::Unidentified,
@@ -194,7 +198,8 @@ mod tests {
                 is_retransmitted: true,
             })
         };
-        let deferred = (1..100).find(|key| overload.decide(*key, late, call) == AdmissionDecision::Defer).unwrap();
-        assert_eq!(overload.decide(deferred, Duration::ZERO, call), AdmissionDecision::Admit);
+        let deferred =
+            (1..100).find(|key| overload.decide_admission(*key, late, call) == AdmissionDecision::Defer).unwrap();
+        assert_eq!(overload.decide_admission(deferred, Duration::ZERO, call), AdmissionDecision::Admit);
     }
 }

@@ -1,13 +1,13 @@
 //! The channel limits of accounts, SIP users and DIDs. They are acquired in addition to a trunk's channel, and enforced
 //! just as exactly, since each is a trunk without gateways: a [pool](PoolKind).
 //!
-//! A call takes one channel of a pool however many of its legs need it. [`Call::accounts`] and [`Call::pools`] decide
+//! A call takes one channel of a pool however many of its legs need it. [`Call::accounts_with_channels`] and [`Call::channel_pools`] decide
 //! which channels a call keeps, both while it runs and after a takeover.
 
 use crate::calls::call_ref::CallRef;
 use crate::calls::slot::CallSlot;
 use crate::effects::{CallEffectExecutor, ChannelPurpose, EffectOutcome};
-use crate::trunks::{ChannelAcquisition, noted};
+use crate::trunks::{ChannelAcquisition, channel_key};
 use ::call::input::ChannelRefusal;
 use ::call::{Call, Input};
 use primitives::clock::Now;
@@ -21,7 +21,7 @@ impl CallEffectExecutor {
     /// Acquires a channel of each of a leg's pools, once the leg has the channel of its trunk or SIP user. Returns
     /// `Continue` if the call can proceed immediately. Otherwise returns `Break`, with a refusal or with `Done` if the
     /// call must wait.
-    pub(crate) fn enter_pools(
+    pub(crate) fn acquire_pool_channels(
         &self,
         me: &CallRef,
         now: Now,
@@ -36,12 +36,16 @@ impl CallEffectExecutor {
                 self.adopt_pool(&me.slot, pool);
                 continue;
             }
-            match self.acquire(me, pool, now, &purpose) {
+            match self.acquire_channel(me, pool, now, &purpose) {
                 ChannelAcquisition::Now => {}
                 ChannelAcquisition::Refused(why) if self.admits_despite_refusal(&me.slot, &pool.name, why) => {}
                 ChannelAcquisition::Refused(why) => {
-                    self.leave(&me.slot, purpose.leg(), matches!(purpose, ChannelPurpose::Admit { .. }));
-                    return ControlFlow::Break(EffectOutcome::Answer(purpose.refusal().of_account(why)));
+                    self.release_leg_channel(
+                        &me.slot,
+                        purpose.channel_target(),
+                        matches!(purpose, ChannelPurpose::Admit { .. }),
+                    );
+                    return ControlFlow::Break(EffectOutcome::Answer(purpose.channel_direction().of_account(why)));
                 }
                 ChannelAcquisition::Later => return ControlFlow::Break(EffectOutcome::Done),
             }
@@ -64,15 +68,15 @@ impl CallEffectExecutor {
             return true;
         }
         let is_free = row.limits.burst_price.is_none_or(|price| price.is_zero());
-        let may_burst = is_free || self.outlet.tables.ledger().books().has_credit(row);
-        may_burst && slot.took(&PoolKind::Burst.name_for(account))
+        let may_burst = is_free || self.sip_sender.tables.ledger().books().has_credit(row);
+        may_burst && slot.add_channel(&PoolKind::Burst.name_for(account))
     }
 
     /// Releases the channel of a leg's trunk or SIP user.
-    pub(crate) fn leave(&self, slot: &CallSlot, leg: &AttemptTarget, is_caller: bool) {
+    pub(crate) fn release_leg_channel(&self, slot: &CallSlot, leg: &AttemptTarget, is_caller: bool) {
         match leg {
-            AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk) => self.release(slot, &trunk.name),
-            AttemptTarget::User(user) if is_caller => self.release(slot, &noted(user)),
+            AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk) => self.release_channel(slot, &trunk.name),
+            AttemptTarget::User(user) if is_caller => self.release_channel(slot, &channel_key(user)),
             AttemptTarget::User(_) => {}
         }
     }
@@ -84,26 +88,27 @@ impl CallEffectExecutor {
             let Some((kind, subject)) = PoolKind::parse(name) else { return false };
             let is_needed = || {
                 if kind.follows_account() {
-                    with_resellers(&self.trunks.view(), call.accounts()).any(|account| **account == *subject)
+                    with_resellers(&self.trunks.view(), call.accounts_with_channels())
+                        .any(|account| **account == *subject)
                 } else {
-                    call.pools().any(|pool| pool == name)
+                    call.channel_pools().any(|pool| pool == name)
                 }
             };
             selects(kind, subject) && (earlier.contains(name) || !is_needed())
         };
-        while let Some(pool) = slot.take_pool(is_spare) {
-            self.trunks.release(&pool);
+        while let Some(pool) = slot.take_spare_pool_channel(is_spare) {
+            self.trunks.release_channel(&pool);
         }
     }
 
     /// Acquires the pools' channels of a call taken over from another node.
     pub(crate) fn adopt_pools(&self, slot: &CallSlot, call: &Call) {
         for account in call.bursting_accounts() {
-            slot.took(&PoolKind::Burst.name_for(account));
+            slot.add_channel(&PoolKind::Burst.name_for(account));
         }
         let view = self.trunks.view();
-        let of_legs = call.pools().filter_map(|name| view.limited(name));
-        let of_accounts = with_resellers(&view, call.accounts()).filter_map(|account| view.pool(account));
+        let of_legs = call.channel_pools().filter_map(|name| view.limited(name));
+        let of_accounts = with_resellers(&view, call.accounts_with_channels()).filter_map(|account| view.pool(account));
         for pool in with_paid_pools(&view, of_legs.chain(of_accounts)) {
             self.adopt_pool(slot, pool);
         }
@@ -111,19 +116,19 @@ impl CallEffectExecutor {
 
     /// Counts the call in a pool without checking its limits.
     fn adopt_pool(&self, slot: &CallSlot, pool: &Trunk) {
-        if !holds_pool(slot, &pool.name) && slot.took(&pool.name) {
-            self.trunks.adopt(pool);
+        if !holds_pool(slot, &pool.name) && slot.add_channel(&pool.name) {
+            self.trunks.count_channel_without_limit(pool);
         }
     }
 }
 
 /// Whether the call has a channel of a pool, or bursts in place of one.
 fn holds_pool(slot: &CallSlot, pool: &str) -> bool {
-    if slot.holds(pool) > 0 {
+    if slot.count_channels_of(pool) > 0 {
         return true;
     }
     match PoolKind::parse(pool) {
-        Some((PoolKind::Paid, account)) => slot.holds(&PoolKind::Burst.name_for(account)) > 0,
+        Some((PoolKind::Paid, account)) => slot.count_channels_of(&PoolKind::Burst.name_for(account)) > 0,
         _ => false,
     }
 }
@@ -137,7 +142,7 @@ fn list_pools<'v>(view: &'v View, purpose: &'v ChannelPurpose) -> impl Iterator<
         ChannelPurpose::Admit { .. } => (None, &[], &[]),
         ChannelPurpose::Egress { pools, payers, .. } => (None, pools, payers),
     };
-    let accounts = with_resellers(view, purpose.leg().counted_account().into_iter().chain(payers));
+    let accounts = with_resellers(view, purpose.channel_target().counted_account().into_iter().chain(payers));
     let of_leg = line.into_iter().chain(pools.iter().filter_map(|name| view.limited(name)));
     of_leg.chain(accounts.filter_map(|account| view.pool(account)))
 }
@@ -167,16 +172,16 @@ pub(crate) enum ChannelDirection {
 }
 
 impl ChannelDirection {
-    /// Like [`Self::input`], for an account's limit, which the CDR must not attribute to the carrier.
+    /// Like [`Self::refusal_input`], for an account's limit, which the CDR must not attribute to the carrier.
     pub(crate) const fn of_account(self, why: ChannelRefusal) -> Input {
         match (self, why) {
-            (Self::Egress(_), ChannelRefusal::Channels) => self.input(ChannelRefusal::AccountLimit),
-            (Self::Egress(_), ChannelRefusal::Rate) => self.input(ChannelRefusal::AccountRate),
-            _ => self.input(why),
+            (Self::Egress(_), ChannelRefusal::Channels) => self.refusal_input(ChannelRefusal::AccountLimit),
+            (Self::Egress(_), ChannelRefusal::Rate) => self.refusal_input(ChannelRefusal::AccountRate),
+            _ => self.refusal_input(why),
         }
     }
 
-    pub(crate) const fn input(self, why: ChannelRefusal) -> Input {
+    pub(crate) const fn refusal_input(self, why: ChannelRefusal) -> Input {
         match self {
             Self::Admit => Input::Admitted(Err(why)),
             Self::Egress(attempt) => Input::EgressAcquired { attempt, result: Err(why) },

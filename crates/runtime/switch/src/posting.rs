@@ -16,33 +16,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl ClusterAccess for Calls {
-    fn me(&self) -> NodeId {
-        self.cluster.me()
+    fn own_node_id(&self) -> NodeId {
+        self.cluster.own_node_id()
     }
 
     fn incarnation(&self) -> u64 {
         self.cluster.incarnation()
     }
 
-    fn replicated(&self) -> Arc<placement::Cluster> {
-        self.cluster.replicated()
+    fn replicated_state(&self) -> Arc<placement::Cluster> {
+        self.cluster.replicated_state()
     }
 
-    fn is_settled(&self) -> bool {
-        self.cluster.is_settled()
+    fn has_finished_starting(&self) -> bool {
+        self.cluster.has_finished_starting()
     }
 
-    fn peers(&self) -> Vec<Peer> {
+    fn reachable_peers(&self) -> Vec<Peer> {
         let all = self.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
         let up = all.into_iter().filter(|peer| peer.is_up() && peer.linked);
         up.map(|peer| Peer { id: peer.id, protocol: peer.protocol }).collect()
     }
 
-    fn encoding(&self, node: NodeId) -> proto::BodyEncoding {
-        self.cluster.encoding(node)
+    fn body_encoding_for(&self, node: NodeId) -> proto::BodyEncoding {
+        self.cluster.body_encoding_for(node)
     }
 
-    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> PeerResponseFuture<'_> {
+    fn ask_node(&self, node: NodeId, question: Bytes, timeout: Duration) -> PeerResponseFuture<'_> {
         Box::pin(self.cluster.ask_encoded(node, MessageKind::Records, question, timeout))
     }
 
@@ -56,19 +56,19 @@ impl ClusterAccess for Calls {
 }
 
 impl Ledger for Calls {
-    fn run(&self) -> Option<NodeRun> {
-        self.effects.credit.run()
+    fn node_run(&self) -> Option<NodeRun> {
+        self.effects.credit.node_run()
     }
 
     fn is_open(&self) -> bool {
         self.contexts.tables.keeps_ledger().is_ok()
     }
 
-    fn place(&self, outbox: u64) -> Option<u64> {
+    fn posting_cursor(&self, outbox: u64) -> Option<u64> {
         self.contexts.tables.ledger().place(outbox)
     }
 
-    fn logs(&self) -> Vec<u64> {
+    fn outboxes_with_cursor(&self) -> Vec<u64> {
         self.contexts.tables.ledger().logs()
     }
 
@@ -76,8 +76,8 @@ impl Ledger for Calls {
         self.contexts.tables.ledger().restored_until()
     }
 
-    fn scale(&self) -> ChargeFn {
-        cdr_log::scale(self.contexts.tables.view().tables().clone())
+    fn charge_calculator(&self) -> ChargeFn {
+        cdr_log::charge_calculator(self.contexts.tables.view().tables().clone())
     }
 
     fn successors_have_reported<'a>(&'a self, due: &'a [(NodeId, u64)]) -> CreditReportFuture<'a> {
@@ -97,7 +97,7 @@ impl Ledger for Calls {
         )
     }
 
-    fn book(&self, booking: CdrPosting) -> PostingFuture<'_> {
+    fn post_charges(&self, booking: CdrPosting) -> PostingFuture<'_> {
         Box::pin(async move {
             let change = Change::Book(booking);
             self.contexts.tables.submit(change).await.map_err(|error| error.to_string())

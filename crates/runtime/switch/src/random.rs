@@ -12,14 +12,14 @@ thread_local! {
 }
 
 /// Runs `draw` with this thread's generator. `draw` must not call this module again.
-pub(crate) fn with<R>(draw: impl FnOnce(&mut StdRng) -> R) -> R {
+pub(crate) fn with_generator<R>(draw: impl FnOnce(&mut StdRng) -> R) -> R {
     THREAD_RNG.with_borrow_mut(draw)
 }
 
 /// A random number for seeds and identifiers.
 #[must_use]
 pub(crate) fn seed() -> u64 {
-    with(|random| random.random())
+    with_generator(|random| random.random())
 }
 
 #[cfg(test)]

@@ -32,15 +32,15 @@ use crate::supervise::{ActorHandle, ChildSpec, RestartStrategy, SupervisorSpec};
 use crate::{counters, random};
 use bytes::Bytes;
 pub use contacts::{ListedAor, ListedBinding, RegisteredContacts};
-pub(crate) use distributed::{find, known};
+pub(crate) use distributed::{find_next_hops, local_next_hops};
 use mesh::{MessageKind, ReplySender};
 use pending::{HeldRegister, HeldRegisters};
 use placement::{NodeId, shard_of};
-pub(crate) use push::wake;
-pub(crate) use reconnect::returned;
+pub(crate) use push::wake_app;
+pub(crate) use reconnect::wait_for_new_flow;
 use schema::{Trunk, User};
 use shard_sync::RegistrationShardSync;
-use sip::{Flow, Message, MessageBuilder, Name};
+use sip::{Flow, Message, MessageBuilder, Name, status};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use supervisor::AorSupervisorMessage;
@@ -69,16 +69,20 @@ pub(crate) struct Registrar {
     pub(crate) updates: updates::PendingTextsAndMwi,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) contexts: Arc<CallContextFactory>,
-    pub(crate) outlet: Arc<SipSender>,
+    pub(crate) sip_sender: Arc<SipSender>,
     pub(crate) push: events::PushGateways,
     failed_edges: failed_edges::FailedEdges,
 }
 
 impl Registrar {
-    pub(crate) fn new(contacts: RegisteredContacts, contexts: Arc<CallContextFactory>, outlet: Arc<SipSender>) -> Self {
+    pub(crate) fn new(
+        contacts: RegisteredContacts,
+        contexts: Arc<CallContextFactory>,
+        sip_sender: Arc<SipSender>,
+    ) -> Self {
         let (updates, push) = Default::default();
         let failed_edges = failed_edges::FailedEdges::new();
-        Self { contacts, updates, cluster: Arc::clone(&outlet.cluster), contexts, outlet, push, failed_edges }
+        Self { contacts, updates, cluster: Arc::clone(&sip_sender.cluster), contexts, sip_sender, push, failed_edges }
     }
 }
 
@@ -87,8 +91,8 @@ impl Registrar {
 pub struct Registrations {
     registrar: Arc<Registrar>,
     mailboxes: Arc<Vec<(ActorHandle<AorSupervisorMessage>, Arc<AtomicUsize>)>>,
-    keeper: Arc<RegistrationShardSync>,
-    waiting: Arc<HeldRegisters>,
+    shard_sync: Arc<RegistrationShardSync>,
+    held_registers: Arc<HeldRegisters>,
     connections: Arc<connections::AorsByConnection>,
 }
 
@@ -96,15 +100,22 @@ impl Registrations {
     /// Creates the entry point that distributes REGISTERs over the registration supervisors.
     pub(crate) fn new(registrar: Arc<Registrar>) -> Self {
         let mailboxes = Arc::new((0..AOR_SUPERVISOR_COUNT).map(|_| Default::default()).collect());
-        Self { registrar, mailboxes, keeper: Arc::default(), waiting: Arc::default(), connections: Arc::default() }
+        Self {
+            registrar,
+            mailboxes,
+            shard_sync: Arc::default(),
+            held_registers: Arc::default(),
+            connections: Arc::default(),
+        }
     }
 
     /// Exempts the users and addresses of the registrations loaded from disk from authentication bans, as if they had
     /// just authenticated.
-    pub(crate) fn trust_stored(&self) {
-        let (Registrar { contacts, contexts, .. }, now) = (&*self.registrar, supervise::now());
+    pub(crate) fn exempt_stored_registrations_from_bans(&self) {
+        let Registrar { contacts, contexts, .. } = &*self.registrar;
+        let now = supervise::now();
         let view = contexts.tables.view();
-        for aor in contacts.names().iter().filter_map(|name| contacts.find(name, now)) {
+        for aor in contacts.list_names().iter().filter_map(|name| contacts.find_bindings(name, now)) {
             let owner = ::registrar::owner_of(aor.name());
             let user = match aor.name().ends_with("@trunk.invalid") {
                 true => view.trunk(owner).and_then(|trunk| trunk.ingress.as_ref()?.username.as_deref()),
@@ -118,16 +129,24 @@ impl Registrations {
     }
 
     /// Routes a validated REGISTER to the node that owns its AoR.
-    pub(crate) fn register(&self, request: Message, flow: Flow) {
-        let Some(aor) = reader::aor(&self.registrar, &request) else {
-            counters::reject("register_without_user");
-            let response = MessageBuilder::response(&request, 400, Some("To names no user"), "").finish();
-            return self.registrar.outlet.send_back(response, &request, &flow);
+    pub(crate) fn route_register(&self, request: Message, flow: Flow) {
+        let Some(aor) = reader::aor_of_register(&self.registrar, &request) else {
+            counters::count_rejection("register_without_user");
+            let response =
+                MessageBuilder::response(&request, status::BAD_REQUEST, Some("To names no user"), "").finish();
+            return self.registrar.sip_sender.send_response(response, &request, &flow);
         };
         if flow.connection != 0 && flow.edge == 0 {
-            self.connections.add(flow.connection, &aor);
+            self.connections.add_aor(flow.connection, &aor);
         }
-        self.place(HeldRegister { aor, request, flow, at: supervise::now().mono, with: None, is_carried: false });
+        self.route_to_serving_node(HeldRegister {
+            aor,
+            request,
+            flow,
+            at: supervise::now().mono,
+            forwarded_to: None,
+            is_carried: false,
+        });
     }
 
     /// Handles the response to a keepalive or a probe. Returns `false` if the branch belongs to neither.
@@ -139,15 +158,15 @@ impl Registrations {
 
     /// Reports a closed connection to the nodes that own the AoRs that registered over it. If a report is lost, the
     /// binding expires as usual.
-    pub(crate) fn closed(&self, flow: Flow) {
+    pub(crate) fn report_closed_connection(&self, flow: Flow) {
         let cluster = &self.registrar.cluster;
         for aor in self.connections.remove(flow.connection) {
             match cluster.shard_owner(shard_of(&aor), supervise::now().mono) {
-                ShardOwner::Ours => self.take_closed(aor, cluster.me(), flow.connection),
+                ShardOwner::Ours => self.process_closed_connection(aor, cluster.own_node_id(), flow.connection),
                 ShardOwner::Of(owner)
-                    if cluster.replicated().member(owner).is_some_and(|owner| owner.protocol >= 8) =>
+                    if cluster.replicated_state().member(owner).is_some_and(|owner| owner.protocol >= 8) =>
                 {
-                    cluster.cast(
+                    cluster.send_to_node(
                         owner,
                         MessageKind::Registration,
                         wire::RegistrationMeshMessage::Closed((&*aor).into(), flow.connection),
@@ -160,7 +179,7 @@ impl Registrations {
 
     /// Removes all bindings of an address of record and returns whether it had any; `None` if this node does not serve
     /// that address's shard.
-    pub async fn unregister(&self, aor: &str) -> Option<bool> {
+    pub async fn remove_bindings(&self, aor: &str) -> Option<bool> {
         let shard = shard_of(aor);
         if self.registrar.cluster.shard_owner(shard, supervise::now().mono) != ShardOwner::Ours {
             return None;
@@ -172,7 +191,7 @@ impl Registrations {
         had_bindings.await.ok()
     }
 
-    fn take_closed(&self, aor: Arc<str>, edge: NodeId, connection: u64) {
+    fn process_closed_connection(&self, aor: Arc<str>, edge: NodeId, connection: u64) {
         if self.registrar.cluster.shard_owner(shard_of(&aor), supervise::now().mono) == ShardOwner::Ours {
             self.mailboxes[usize::from(shard_of(&aor)) % AOR_SUPERVISOR_COUNT]
                 .0
@@ -181,37 +200,43 @@ impl Registrations {
     }
 
     /// Routes a REGISTER to the node that serves its AoR.
-    fn place(&self, pending: HeldRegister) {
+    fn route_to_serving_node(&self, pending: HeldRegister) {
         let cluster = &self.registrar.cluster;
         match cluster.shard_owner(shard_of(&pending.aor), supervise::now().mono) {
-            ShardOwner::Ours => self.take(pending.aor, pending.request, pending.flow),
+            ShardOwner::Ours => self.process_register(pending.aor, pending.request, pending.flow),
             ShardOwner::Of(owner) => {
-                let flow = distributed::absolute(cluster, pending.flow);
-                let carried =
-                    ForwardedSipMessage { bytes: pending.request.bytes().clone(), flow, tried: vec![cluster.me()] };
-                let is_sent =
-                    cluster.cast(owner, MessageKind::Registration, wire::RegistrationMeshMessage::Register(carried));
-                self.keep(HeldRegister { with: is_sent.then_some(owner), flow, ..pending });
+                let flow = distributed::with_edge_node(cluster, pending.flow);
+                let carried = ForwardedSipMessage {
+                    bytes: pending.request.bytes().clone(),
+                    flow,
+                    tried: vec![cluster.own_node_id()],
+                };
+                let is_sent = cluster.send_to_node(
+                    owner,
+                    MessageKind::Registration,
+                    wire::RegistrationMeshMessage::Register(carried),
+                );
+                self.hold_until_processed(HeldRegister { forwarded_to: is_sent.then_some(owner), flow, ..pending });
             }
-            ShardOwner::Unavailable => self.keep(HeldRegister { with: None, ..pending }),
+            ShardOwner::Unavailable => self.hold_until_processed(HeldRegister { forwarded_to: None, ..pending }),
         }
     }
 
     /// Holds a REGISTER that arrived over a connection until the node that owns its AoR has processed it, because the
     /// phone will not retransmit it. One that can be neither held nor forwarded is treated as having no owner.
-    fn keep(&self, pending: HeldRegister) {
+    fn hold_until_processed(&self, pending: HeldRegister) {
         let refused = match pending.flow.transport.is_reliable() {
-            true => self.waiting.keep(pending).err(),
+            true => self.held_registers.hold_register(pending).err(),
             false => Some(Box::new(pending)),
         };
-        if let Some(pending) = refused.filter(|pending| pending.with.is_none()) {
-            self.not_now(&pending.request, &pending.flow);
+        if let Some(pending) = refused.filter(|pending| pending.forwarded_to.is_none()) {
+            self.handle_without_owner(&pending.request, &pending.flow);
         }
     }
 
     /// Handles a REGISTER for an AoR that this node serves. If its supervisor's queue is full, the request is dropped
     /// and counted, and the phone retransmits.
-    fn take(&self, aor: Arc<str>, request: Message, flow: Flow) {
+    fn process_register(&self, aor: Arc<str>, request: Message, flow: Flow) {
         let (mailbox, waiting) = &self.mailboxes[usize::from(shard_of(&aor)) % AOR_SUPERVISOR_COUNT];
         if waiting.fetch_add(1, Ordering::Relaxed) >= MAX_QUEUED_REGISTERS {
             waiting.fetch_sub(1, Ordering::Relaxed);
@@ -229,45 +254,48 @@ impl Registrations {
 
     /// Handles a REGISTER while no node may serve its AoR. A rejected phone waits a minute or more, so over UDP we do
     /// not respond, and the phone retransmits for half a minute (RFC 3261 §17.1.2.2).
-    fn not_now(&self, request: &Message, flow: &Flow) {
-        counters::reject("no_owner");
+    fn handle_without_owner(&self, request: &Message, flow: &Flow) {
+        counters::count_rejection("no_owner");
         if !flow.transport.is_reliable() {
             return;
         }
         let tag = format!("s{:x}", random::seed());
-        let response = MessageBuilder::response(request, 503, None, &tag).header(Name::RetryAfter, 5).finish();
-        self.registrar.outlet.send_back(response, request, flow);
+        let response = MessageBuilder::response(request, status::SERVICE_UNAVAILABLE, None, &tag)
+            .header(Name::RetryAfter, 5)
+            .finish();
+        self.registrar.sip_sender.send_response(response, request, flow);
     }
 
     /// Handles a registration message from another node; returns `false` if it cannot be decoded.
-    pub(crate) fn receive(&self, from: NodeId, body: &[u8], reply: Option<ReplySender>) -> bool {
+    pub(crate) fn receive_message(&self, from: NodeId, body: &[u8], reply: Option<ReplySender>) -> bool {
         let Some(message) = wire::RegistrationMeshMessage::decode(body) else { return false };
-        let (contacts, now) = (&self.registrar.contacts, supervise::now());
+        let contacts = &self.registrar.contacts;
+        let now = supervise::now();
         let encoding = proto::BodyEncoding::of(body);
         match (message, reply) {
-            (wire::RegistrationMeshMessage::Register(carried), _) => return self.carried(carried),
+            (wire::RegistrationMeshMessage::Register(carried), _) => return self.receive_forwarded_register(carried),
             (wire::RegistrationMeshMessage::Closed(aor, connection), _) => {
-                self.take_closed(aor.into(), from, connection)
+                self.process_closed_connection(aor.into(), from, connection)
             }
             (wire::RegistrationMeshMessage::Copy(copies), Some(reply)) => {
-                self.keeper.expect(&copies, self.registrar.cluster.me());
-                if let Ok(news) = contacts.adopt(&copies, now) {
-                    distributed::pass_on(&self.registrar, &copies, &news);
+                self.shard_sync.postpone_dropping_shards(&copies, self.registrar.cluster.own_node_id());
+                if let Ok(news) = contacts.merge_replicas(&copies, now) {
+                    distributed::queue_for_standbys(&self.registrar, &copies, &news);
                     reply.send(Bytes::new());
                 }
             }
             (wire::RegistrationMeshMessage::Fetch { shards, after }, Some(reply)) => {
-                reply.send(contacts.page(&shards, after.as_deref(), now).encode(encoding));
+                reply.send(contacts.export_page(&shards, after.as_deref(), now).encode(encoding));
             }
             (wire::RegistrationMeshMessage::Lookup(aor), Some(reply)) if self.is_incomplete(&aor) => {
                 let registrar = Arc::clone(&self.registrar);
                 supervise::spawn(async move {
-                    distributed::gather(&registrar, &aor).await;
-                    reply.send(registrar.contacts.copies([&*aor], supervise::now()).encode(encoding));
+                    distributed::fetch_from_all_nodes(&registrar, &aor).await;
+                    reply.send(registrar.contacts.export_replicas([&*aor], supervise::now()).encode(encoding));
                 });
             }
             (wire::RegistrationMeshMessage::Lookup(aor) | wire::RegistrationMeshMessage::Held(aor), Some(reply)) => {
-                reply.send(contacts.copies([&*aor], now).encode(encoding))
+                reply.send(contacts.export_replicas([&*aor], now).encode(encoding))
             }
             (
                 wire::RegistrationMeshMessage::Copy(_)
@@ -282,39 +310,50 @@ impl Registrations {
 
     /// Whether this node owns an AoR but may not have received its bindings yet.
     fn is_incomplete(&self, aor: &str) -> bool {
-        let (cluster, shard) = (&self.registrar.cluster, shard_of(aor));
-        cluster.replicated().shard(shard).owner == Some(cluster.me()) && !distributed::is_whole(&self.registrar, shard)
+        let cluster = &self.registrar.cluster;
+        let shard = shard_of(aor);
+        cluster.replicated_state().shard(shard).owner == Some(cluster.own_node_id())
+            && !distributed::is_shard_fetched(&self.registrar, shard)
     }
 
     /// Handles a REGISTER forwarded by another node. It is not forwarded again, because shard moves settle within a
     /// second.
-    fn carried(&self, carried: ForwardedSipMessage) -> bool {
+    fn receive_forwarded_register(&self, carried: ForwardedSipMessage) -> bool {
         let Ok(request) = Message::parse(carried.bytes) else { return false };
-        let Some(aor) = reader::aor(&self.registrar, &request) else { return false };
+        let Some(aor) = reader::aor_of_register(&self.registrar, &request) else { return false };
         match self.registrar.cluster.shard_owner(shard_of(&aor), supervise::now().mono) {
-            ShardOwner::Ours => self.take(aor, request, carried.flow),
+            ShardOwner::Ours => self.process_register(aor, request, carried.flow),
             ShardOwner::Of(_) | ShardOwner::Unavailable => {
                 let at = supervise::now().mono;
-                self.keep(HeldRegister { aor, request, flow: carried.flow, at, with: None, is_carried: true });
+                self.hold_until_processed(HeldRegister {
+                    aor,
+                    request,
+                    flow: carried.flow,
+                    at,
+                    forwarded_to: None,
+                    is_carried: true,
+                });
             }
         }
         true
     }
 
     /// Starts transferring registrations between nodes if shards have changed owner or standby.
-    pub(crate) fn follow(&self) {
-        self.keeper.follow(&self.registrar);
+    pub(crate) fn follow_shard_changes(&self) {
+        self.shard_sync.follow_shard_changes(&self.registrar);
         let now = supervise::now().mono;
-        let [due, late] = self.waiting.sort(now, |shard| self.registrar.cluster.shard_owner(shard, now));
-        due.into_iter().for_each(|pending| self.place(pending));
-        late.iter().for_each(|pending| self.not_now(&pending.request, &pending.flow));
+        let [due, late] =
+            self.held_registers.take_ready_and_expired(now, |shard| self.registrar.cluster.shard_owner(shard, now));
+        due.into_iter().for_each(|pending| self.route_to_serving_node(pending));
+        late.iter().for_each(|pending| self.handle_without_owner(&pending.request, &pending.flow));
     }
 }
 
 /// The supervision plan: the registration supervisors and the disk writer.
-pub(crate) fn plan(registrations: &Registrations) -> SupervisorSpec {
+pub(crate) fn supervision_plan(registrations: &Registrations) -> SupervisorSpec {
     let shards = (0..AOR_SUPERVISOR_COUNT).map(|index| {
-        let (shared, waiting) = (registrations.clone(), Arc::clone(&registrations.mailboxes[index].1));
+        let shared = registrations.clone();
+        let waiting = Arc::clone(&registrations.mailboxes[index].1);
         ChildSpec::new("registrations", move |up| {
             let shared = shared.clone();
             async move { supervisor::spawn(shared.registrar, shared.mailboxes[index].0.clone(), index, up).await }
@@ -322,10 +361,12 @@ pub(crate) fn plan(registrations: &Registrations) -> SupervisorSpec {
         .with_queue(move || waiting.load(Ordering::Relaxed) as u64)
     });
     let registrar = Arc::clone(&registrations.registrar);
-    let disk = registrar.contacts.disk().cloned().map(|disk| {
+    let disk = registrar.contacts.disk_store().cloned().map(|disk| {
         ChildSpec::new("registrations_disk", move |up| {
-            let (disk, registrar) = (Arc::clone(&disk), Arc::clone(&registrar));
-            let work = async move { disk.keep(registrar.contacts.clone(), || registrar.cluster.me()).await };
+            let disk = Arc::clone(&disk);
+            let registrar = Arc::clone(&registrar);
+            let work =
+                async move { disk.run_writer(registrar.contacts.clone(), || registrar.cluster.own_node_id()).await };
             async move { Ok::<_, Error>(supervise::tasked(Box::pin(work), up).await?) }
         })
     });

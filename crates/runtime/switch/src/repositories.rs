@@ -50,8 +50,8 @@ impl StirRepositoryClient {
     }
 
     /// Fetches the URLs into the service's cache, and then calls `done`. Calls that need the same URL share a download.
-    pub(crate) fn fetch(self: &Arc<Self>, urls: Vec<Arc<str>>, done: impl FnOnce() + Send + 'static) {
-        let downloads: Vec<_> = urls.into_iter().filter_map(|url| self.download(url)).collect();
+    pub(crate) fn fetch_certificates(self: &Arc<Self>, urls: Vec<Arc<str>>, done: impl FnOnce() + Send + 'static) {
+        let downloads: Vec<_> = urls.into_iter().filter_map(|url| self.join_or_start_download(url)).collect();
         supervise::spawn(async move {
             for mut download in downloads {
                 let _closed = download.changed().await;
@@ -61,44 +61,45 @@ impl StirRepositoryClient {
     }
 
     /// Joins or starts the download of a URL. `None` if too many are running.
-    fn download(self: &Arc<Self>, url: Arc<str>) -> Option<watch::Receiver<()>> {
+    fn join_or_start_download(self: &Arc<Self>, url: Arc<str>) -> Option<watch::Receiver<()>> {
         let mut downloads = self.downloads.lock();
         downloads.retain(|_, download| download.has_changed().is_ok());
         if let Some(download) = downloads.get(&url) {
             return Some(download.clone());
         }
         if downloads.len() >= MAX_CONCURRENT_STIR_DOWNLOADS {
-            count("too_many");
+            count_download("too_many");
             return None;
         }
         let (running, download) = watch::channel(());
         downloads.insert(Arc::clone(&url), download.clone());
         let this = Arc::clone(self);
         tokio::task::spawn_blocking(move || {
-            this.store(&url);
+            this.download_into_cache(&url);
             drop(running);
         });
         Some(download)
     }
 
-    fn store(&self, url: &Arc<str>) {
+    fn download_into_cache(&self, url: &Arc<str>) {
         let body = self.get(url);
         let stored = self.service.store(url, body.as_deref().ok(), supervise::now().wall);
         match (body, stored) {
-            (Ok(_), Ok(())) => count("valid"),
+            (Ok(_), Ok(())) => count_download("valid"),
             (Ok(_), Err(failure)) => {
-                count("invalid");
+                count_download("invalid");
                 tracing::info!(%url, "stir: {failure}; calls signed with it fail verification");
             }
             (Err(error), _) => {
-                count("failed");
+                count_download("failed");
                 tracing::info!(%url, %error, "stir: failed to fetch a signer's certificate; retrying in a minute");
             }
         }
     }
 
     fn get(&self, url: &str) -> Result<Vec<u8>, ureq::Error> {
-        let mut response = self.agent.get_or_init(|| agent(Arc::clone(&self.private_networks))).get(url).call()?;
+        let mut response =
+            self.agent.get_or_init(|| build_http_agent(Arc::clone(&self.private_networks))).get(url).call()?;
         if !response.status().is_success() {
             return Err(ureq::Error::StatusCode(response.status().as_u16()));
         }
@@ -106,12 +107,12 @@ impl StirRepositoryClient {
     }
 }
 
-fn count(result: &'static str) {
+fn count_download(result: &'static str) {
     metrics::counter!("tandem_stir_downloads_total", "result" => result).increment(1);
 }
 
 /// A client that follows no redirect and uses no proxy, because either would bypass the check of the address.
-fn agent(private_networks: Arc<[Cidr]>) -> ureq::Agent {
+fn build_http_agent(private_networks: Arc<[Cidr]>) -> ureq::Agent {
     let config = net::http::config(STIR_CERT_DOWNLOAD_TIMEOUT).max_idle_connections(0);
     net::http::client_with_resolver(config, None, FilteringResolver { private_networks })
 }
@@ -124,7 +125,7 @@ struct FilteringResolver {
 }
 
 impl FilteringResolver {
-    fn permits(&self, address: SocketAddr, is_https: bool) -> bool {
+    fn permits_address(&self, address: SocketAddr, is_https: bool) -> bool {
         let ip = address.ip().to_canonical();
         self.private_networks.iter().any(|network| network.holds(ip))
             || is_https && PUBLIC_STIR_REPOSITORY_PORTS.contains(&address.port()) && is_public(ip)
@@ -133,9 +134,12 @@ impl FilteringResolver {
 
 impl Resolver for FilteringResolver {
     fn resolve(&self, uri: &Uri, config: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, ureq::Error> {
-        let (all, mut permitted) = (DefaultResolver::default().resolve(uri, config, timeout)?, self.empty());
+        let all = DefaultResolver::default().resolve(uri, config, timeout)?;
+        let mut permitted = self.empty();
         let is_https = uri.scheme_str() == Some("https");
-        all.iter().filter(|address| self.permits(**address, is_https)).for_each(|address| permitted.push(*address));
+        all.iter()
+            .filter(|address| self.permits_address(**address, is_https))
+            .for_each(|address| permitted.push(*address));
         if permitted.is_empty() {
             let why = "not HTTPS on port 443 or 8443 of a public address, and not in [stir] private_networks";
             return Err(std::io::Error::other(why).into());
@@ -161,7 +165,7 @@ mod tests {
     #[test]
     fn only_public_https_and_listed_networks_are_permitted() {
         let rule = FilteringResolver { private_networks: ["10.1.0.0/16".parse().unwrap()].into() };
-        let permits = |address: &str, is_https| rule.permits(address.parse().unwrap(), is_https);
+        let permits = |address: &str, is_https| rule.permits_address(address.parse().unwrap(), is_https);
         assert!(permits("11.0.0.1:443", true) && permits("[2600::1]:8443", true) && permits("10.1.2.3:80", false));
         assert!(!permits("11.0.0.1:443", false) && !permits("11.0.0.1:25", true));
         for host in ["10.2.0.1", "127.0.0.1", "169.254.0.1", "100.64.0.1", "0.0.0.0", "[::1]", "[::ffff:10.2.0.1]"] {

@@ -33,47 +33,47 @@ const CDR_STORAGE_DRAIN_DEBOUNCE_SECONDS: u32 = 10;
 /// Drains the node for shutdown, for at most `timeout`: hands its calls over, then waits for other nodes' calls that
 /// are moving or being set up through its sockets. Only an emergency call extends the wait. Returns the number of
 /// calls left on this node.
-pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, timeout: Duration) -> usize {
-    here.stopping.store(true, Ordering::Relaxed);
+pub(crate) async fn drain_for_shutdown(calls: Arc<Calls>, data_dir: PathBuf, timeout: Duration) -> usize {
+    calls.is_stopping.store(true, Ordering::Relaxed);
     let began = Instant::now();
     let deadline = began + timeout;
-    if !timeout.is_zero() && here.carried() > 0 {
-        hand_over(&here, &data_dir, deadline).await;
+    if !timeout.is_zero() && calls.active_call_count() > 0 {
+        wait_for_handover(&calls, &data_dir, deadline).await;
     }
     let mut unanswered = 0;
     while Instant::now() < deadline {
-        let (dependents, is_complete) = dependents::ask(&here).await;
+        let (dependents, is_complete) = dependents::ask_all_nodes(&calls).await;
         unanswered = if is_complete { 0 } else { unanswered + 1 };
         if dependents.in_progress == 0 && (is_complete || unanswered >= MAX_UNANSWERED_DEPENDENTS_QUERIES) {
             break;
         }
         // On a busy node some call is always ringing. Refusing new ones lets the last of them finish in time.
-        here.closing.store(began.elapsed() >= timeout / 2, Ordering::Relaxed);
+        calls.is_closing.store(began.elapsed() >= timeout / 2, Ordering::Relaxed);
         sleep(DEPENDENT_CALLS_POLL_INTERVAL).await;
     }
-    if here.has_emergency_call() {
+    if calls.has_emergency_call() {
         tracing::warn!("shutdown: waiting for an emergency call to end; a second signal hangs it up");
-        while here.has_emergency_call() {
+        while calls.has_emergency_call() {
             sleep(DEPENDENT_CALLS_POLL_INTERVAL).await;
         }
     }
-    here.carried()
+    calls.active_call_count()
 }
 
 /// Waits until this node's calls and shards have moved or ended, or until the deadline.
-async fn hand_over(here: &Calls, data_dir: &Path, deadline: Instant) {
-    let Ok(mut hands_on) = timeout_at(deadline, begin(here, data_dir)).await else { return };
+async fn wait_for_handover(calls: &Calls, data_dir: &Path, deadline: Instant) {
+    let Ok(mut hands_on) = timeout_at(deadline, mark_draining(calls, data_dir)).await else { return };
     let halfway = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
     while Instant::now() < deadline {
         if Instant::now() >= halfway {
-            here.takeover.hurry_drain();
+            calls.takeover.hurry_drain();
         }
         // An undrain request sent just before may have been applied after our drain.
-        if hands_on && !is_draining(here) {
-            hands_on = timeout_at(deadline, begin(here, data_dir)).await.unwrap_or(false);
+        if hands_on && !is_draining(calls) {
+            hands_on = timeout_at(deadline, mark_draining(calls, data_dir)).await.unwrap_or(false);
         }
         // Also wait for its shards to move, which carry its registrations and the limits that it leads.
-        if here.carried() == 0 && !(hands_on && here.cluster.owns_any(here.cluster.me())) {
+        if calls.active_call_count() == 0 && !(hands_on && calls.cluster.owns_any_shard(calls.cluster.own_node_id())) {
             break;
         }
         sleep(SHUTDOWN_CALLS_POLL_INTERVAL).await;
@@ -82,16 +82,16 @@ async fn hand_over(here: &Calls, data_dir: &Path, deadline: Instant) {
 
 /// Marks this node as draining in the cluster, so that the other nodes take its calls and shards. Returns `false` if
 /// there is no other node or the change fails.
-pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
-    if is_draining(here) {
+pub(crate) async fn mark_draining(calls: &Calls, data_dir: &Path) -> bool {
+    if is_draining(calls) {
         return true;
     }
-    if !here.cluster.has_others() {
+    if !calls.cluster.has_other_call_nodes() {
         return false;
     }
-    let me = here.cluster.me();
+    let me = calls.cluster.own_node_id();
     write_mark(data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE)).await;
-    match here.contexts.tables.change_cluster(ClusterChange::Drain { node: me, draining: true }).await {
+    match calls.contexts.tables.change_cluster(ClusterChange::Drain { node: me, draining: true }).await {
         Ok(ClusterChangeOutcome::Done { .. }) => true,
         Ok(ClusterChangeOutcome::Stale(stale)) => {
             tracing::warn!(%stale, "drain: failed to start draining this node; calls stay on this node until they end");
@@ -114,35 +114,35 @@ async fn write_mark(mark: PathBuf) {
 }
 
 /// The services that undrain the node after a restart, and drain it while it cannot store CDRs.
-pub(crate) fn services(here: &Arc<Calls>, data_dir: &Path) -> Vec<ServiceSpec> {
-    let undrain = ServiceSpec::new("undrain", (Arc::clone(here), data_dir.to_owned()), |state| async move {
-        let (here, data_dir) = &*state;
-        take_part(here, data_dir).await;
+pub(crate) fn drain_services(calls: &Arc<Calls>, data_dir: &Path) -> Vec<ServiceSpec> {
+    let undrain = ServiceSpec::new("undrain", (Arc::clone(calls), data_dir.to_owned()), |state| async move {
+        let (calls, data_dir) = &*state;
+        undrain_after_restart(calls, data_dir).await;
     });
     let storage =
-        ServiceSpec::new("cdr_storage", (Arc::clone(here), data_dir.to_owned(), false), |mut state| async move {
-            let (here, data_dir, has_yielded) = &mut *state;
-            yield_unrecorded(here, data_dir, has_yielded).await;
+        ServiceSpec::new("cdr_storage", (Arc::clone(calls), data_dir.to_owned(), false), |mut state| async move {
+            let (calls, data_dir, has_yielded) = &mut *state;
+            drain_while_storage_fails(calls, data_dir, has_yielded).await;
         });
     vec![undrain, storage]
 }
 
 /// Runs for the node's lifetime. Drains the node whenever it cannot store CDRs, and returns it to service when storage
 /// recovers.
-async fn yield_unrecorded(here: &Calls, data_dir: &Path, has_yielded: &mut bool) {
+async fn drain_while_storage_fails(calls: &Calls, data_dir: &Path, has_yielded: &mut bool) {
     let mut seconds = 0;
     loop {
         sleep(UNDRAIN_RETRY_INTERVAL).await;
-        let is_due = here.effects.records.stores() == *has_yielded;
+        let is_due = calls.effects.records.can_store_new_call() == *has_yielded;
         seconds = if is_due { seconds + 1 } else { 0 };
-        if seconds < CDR_STORAGE_DRAIN_DEBOUNCE_SECONDS || here.stopping.load(Ordering::Relaxed) {
+        if seconds < CDR_STORAGE_DRAIN_DEBOUNCE_SECONDS || calls.is_stopping.load(Ordering::Relaxed) {
             continue;
         }
         seconds = 0;
         if *has_yielded {
-            undrain(here, &data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE)).await;
+            undrain_until_accepted(calls, &data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE)).await;
             *has_yielded = false;
-        } else if !is_draining(here) && begin(here, data_dir).await {
+        } else if !is_draining(calls) && mark_draining(calls, data_dir).await {
             tracing::error!(
                 "drain: CDRs cannot be stored; moving this node's calls to other nodes until storage recovers"
             );
@@ -151,22 +151,22 @@ async fn yield_unrecorded(here: &Calls, data_dir: &Path, has_yielded: &mut bool)
     }
 }
 
-pub(crate) fn is_draining(here: &Calls) -> bool {
-    let member = here.cluster.replicated().member(here.cluster.me()).map(|member| member.liveness);
+pub(crate) fn is_draining(calls: &Calls) -> bool {
+    let member = calls.cluster.replicated_state().member(calls.cluster.own_node_id()).map(|member| member.liveness);
     member == Some(Liveness::Draining)
 }
 
 /// Undrains the node at startup if it was drained for shutdown.
-async fn take_part(here: &Calls, data_dir: &Path) {
+async fn undrain_after_restart(calls: &Calls, data_dir: &Path) {
     let mark = data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE);
     if mark.exists() {
-        undrain(here, &mark).await;
+        undrain_until_accepted(calls, &mark).await;
     }
 }
 
-/// Ends a drain that the node started itself with [`begin`].
-pub(crate) async fn end_drain(here: &Calls, data_dir: &Path) {
-    undrain(here, &data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE)).await;
+/// Ends a drain that the node started itself with [`mark_draining`].
+pub(crate) async fn end_drain(calls: &Calls, data_dir: &Path) {
+    undrain_until_accepted(calls, &data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE)).await;
 }
 
 /// Converts a self-initiated drain into an operator's drain, which persists across a restart.
@@ -178,14 +178,14 @@ pub(crate) async fn keep_drained(data_dir: &Path) {
 }
 
 /// Retries undraining until the cluster accepts it or the node stops.
-async fn undrain(here: &Calls, mark: &Path) {
-    let ends = || here.stopping.load(Ordering::Relaxed);
+async fn undrain_until_accepted(calls: &Calls, mark: &Path) {
+    let ends = || calls.is_stopping.load(Ordering::Relaxed);
     loop {
         if ends() {
             return;
         }
-        let change = ClusterChange::Drain { node: here.cluster.me(), draining: false };
-        match here.contexts.tables.change_cluster(change).await {
+        let change = ClusterChange::Drain { node: calls.cluster.own_node_id(), draining: false };
+        match calls.contexts.tables.change_cluster(change).await {
             // A node that was fenced meanwhile becomes active when it rejoins.
             Ok(ClusterChangeOutcome::Done { .. } | ClusterChangeOutcome::Stale(ChangeRejectReason::Fenced(_))) => break,
             Ok(ClusterChangeOutcome::Stale(stale)) => {

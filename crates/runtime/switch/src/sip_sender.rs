@@ -1,7 +1,7 @@
 //! Sends SIP messages through the socket named by their flow, on this node or another.
 
 use crate::cluster::Cluster;
-use crate::counters::{SipMessageCounters, TrafficDirection, status};
+use crate::counters::{SipMessageCounters, TrafficDirection, status_code};
 use crate::destinations::DestinationAddressGuard;
 use crate::transport::{DeliveryFailureToken, SendOutcome, Transports};
 use ::call::LocalListeners;
@@ -26,24 +26,24 @@ pub(crate) struct SipSender {
 
 impl SipSender {
     /// Sends a message.
-    pub(crate) fn send(&self, bytes: Bytes, to: &Flow) -> SendOutcome {
-        self.hand(None, bytes, None, to)
+    pub(crate) fn send_message(&self, bytes: Bytes, to: &Flow) -> SendOutcome {
+        self.send_and_count(None, bytes, None, to)
     }
 
-    /// Sends a message whose summary (`outline`) is already known, and notifies `sender` if it cannot be delivered.
-    pub(crate) fn send_for(
+    /// Sends a message whose summary (`summary`) is already known, and notifies `sender` if it cannot be delivered.
+    pub(crate) fn send_with_summary(
         &self,
         sender: DeliveryFailureToken,
         bytes: Bytes,
-        outline: OutgoingMessageSummary,
+        summary: OutgoingMessageSummary,
         to: &Flow,
     ) -> SendOutcome {
-        self.hand(Some(sender), bytes, Some((outline.method, outline.code)), to)
+        self.send_and_count(Some(sender), bytes, Some((summary.method, summary.code)), to)
     }
 
     /// Sends a SIP message through a socket of this node or of the node that its flow names, and counts it in the
     /// metrics. `what` is its method and, for a response, its status, if known.
-    fn hand(
+    fn send_and_count(
         &self,
         sender: Option<DeliveryFailureToken>,
         bytes: Bytes,
@@ -51,28 +51,34 @@ impl SipSender {
         to: &Flow,
     ) -> SendOutcome {
         let mut way = *to;
-        if self.cluster.is_elsewhere(to) {
+        if self.cluster.uses_remote_socket(to) {
             // The node that sends it counts it.
-            let is_handed = self.cluster.send_through(bytes.clone(), *to);
+            let is_handed = self.cluster.send_through_remote_socket(bytes.clone(), *to);
             // The link to a node that has lost power still accepts messages for a while.
             if is_handed && (to.transport.is_reliable() || self.cluster.is_up(to.edge)) {
                 return SendOutcome::Handed;
             }
             // That node and its connections are gone, but a datagram can be sent from here instead.
-            let own = self.locals.pick(to.transport, to.remote).filter(|_| !to.transport.is_reliable());
+            let own =
+                if to.transport.is_reliable() { None } else { self.locals.pick_listener(to.transport, to.remote) };
             let Some(own) = own else { return SendOutcome::Unreachable };
             way = Flow::new(to.transport, own.bound, to.remote);
         }
         match what {
-            Some((method, code)) => self.messages.count(TrafficDirection::Out, method, code),
+            Some((method, code)) => self.messages.count_message(TrafficDirection::Out, method, code),
             None => self.messages.count_sent(&bytes),
         }
-        self.send_here(bytes, &way, sender)
+        self.send_through_local_socket(bytes, &way, sender)
     }
 
     /// Sends a SIP message through a socket of this node, unless the destination rules forbid it. The message is not
     /// counted in the metrics.
-    pub(crate) fn send_here(&self, bytes: Bytes, to: &Flow, sender: Option<DeliveryFailureToken>) -> SendOutcome {
+    pub(crate) fn send_through_local_socket(
+        &self,
+        bytes: Bytes,
+        to: &Flow,
+        sender: Option<DeliveryFailureToken>,
+    ) -> SendOutcome {
         if !self.guard.permits_sip(to, bytes.starts_with(b"SIP/2.0 "), || self.tables.view()) {
             return SendOutcome::Unreachable;
         }
@@ -89,7 +95,7 @@ impl SipSender {
 
     /// Sends the response to a request that this node is reading from a backlog; see [`Transports::send_batched`].
     pub(crate) fn send_batched(&self, response: Bytes, (method, status): (Method, u16), to: &Flow) {
-        self.messages.count(TrafficDirection::Out, method, Some(status));
+        self.messages.count_message(TrafficDirection::Out, method, Some(status));
         if self.guard.permits_sip(to, true, || self.tables.view()) {
             self.trace_register(MessageDirection::Out, to, &response);
             self.transports.send_batched(response, to);
@@ -104,10 +110,10 @@ impl SipSender {
     }
 
     /// Sends a response along the path of its request (RFC 3261 §18.2.2, RFC 3581 §4).
-    pub(crate) fn send_back(&self, bytes: Bytes, request: &Message, flow: &Flow) {
+    pub(crate) fn send_response(&self, bytes: Bytes, request: &Message, flow: &Flow) {
         // Take the method from the request rather than searching the response.
-        let what = (request.method(), status(&bytes));
-        self.hand(None, bytes, Some(what), &reply_flow(request, flow));
+        let what = (request.method(), status_code(&bytes));
+        self.send_and_count(None, bytes, Some(what), &reply_flow(request, flow));
     }
 }
 

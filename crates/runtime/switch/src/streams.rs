@@ -5,7 +5,7 @@
 
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
-use crate::media::{MediaRelayControl, side};
+use crate::media::{MediaRelayControl, to_relay_side};
 use crate::random;
 use ::call::effect::{AudioStreamRequest, AudioStreamStart, MediaSide};
 use ::call::input::AudioStreamEndReason;
@@ -50,17 +50,19 @@ impl WebSocketAudioStreams {
         Arc::new(Self { tables, relay: media.relay.clone(), client: Arc::new(client), unused, running })
     }
 
-    fn row(&self, name: &str) -> Option<Arc<Stream>> {
+    fn find_stream_row(&self, name: &str) -> Option<Arc<Stream>> {
         self.tables.view().tables().streams().get(name).cloned()
     }
 
     /// Opens the connection for an attempt, and returns whether that succeeded.
-    pub(crate) async fn connect(self: &Arc<Self>, me: &CallRef, attempt: u32, name: &str) -> bool {
-        let Some(stream) = self.row(name) else { return false };
+    pub(crate) async fn connect_for_attempt(self: &Arc<Self>, me: &CallRef, attempt: u32, name: &str) -> bool {
+        let Some(stream) = self.find_stream_row(name) else { return false };
         let connected = self.client.connect(&stream, random::seed()).await;
         let warn = |error: &_| tracing::warn!(stream = name, %error, "stream: failed to connect; the call fails over");
         let Ok(connection) = connected.inspect_err(warn) else { return false };
-        let (this, actor, key) = (Arc::clone(self), me.actor.clone(), (me.actor.get_id(), attempt));
+        let this = Arc::clone(self);
+        let actor = me.actor.clone();
+        let key = (me.actor.get_id(), attempt);
         self.unused.lock().insert(key, connection);
         supervise::spawn(async move {
             let _timed_out = actor.wait(Some(UNUSED_AUDIO_STREAM_TIMEOUT)).await;
@@ -73,9 +75,9 @@ impl WebSocketAudioStreams {
     }
 
     /// Executes a call's request.
-    pub(crate) fn perform(self: &Arc<Self>, id: CallId, me: Option<CallRef>, request: AudioStreamRequest) {
+    pub(crate) fn execute_request(self: &Arc<Self>, id: CallId, me: Option<CallRef>, request: AudioStreamRequest) {
         match request {
-            AudioStreamRequest::Start(start) => me.into_iter().for_each(|me| self.start(id, me, &start)),
+            AudioStreamRequest::Start(start) => me.into_iter().for_each(|me| self.start_stream(id, me, &start)),
             AudioStreamRequest::Digit(key) => {
                 self.running.lock().get(&id).iter().for_each(|it| it.inputs.send_digit(key))
             }
@@ -84,26 +86,30 @@ impl WebSocketAudioStreams {
                     return;
                 };
                 self.relay.listen(media, AudioTapPurpose::Stream, None);
-                self.relay.command_engine(media, MediaEngineCommand::PlayLive { to: side(party), playout: None });
+                self.relay
+                    .command_engine(media, MediaEngineCommand::PlayLive { to: to_relay_side(party), playout: None });
                 // The task may have finished.
                 let _ = stop.send(());
             }
         }
     }
 
-    fn start(self: &Arc<Self>, id: CallId, me: CallRef, start: &AudioStreamStart) {
+    fn start_stream(self: &Arc<Self>, id: CallId, me: CallRef, start: &AudioStreamStart) {
         let &AudioStreamStart { attempt, party, .. } = start;
-        let (Some(stream), Some(media)) = (self.row(&start.name), me.slot.media()) else {
-            return report(&me, attempt, AudioStreamEndReason::Deleted);
+        let (Some(stream), Some(media)) = (self.find_stream_row(&start.name), me.slot.relay_session()) else {
+            return report_stream_end(&me, attempt, AudioStreamEndReason::Deleted);
         };
         let connection = self.unused.lock().remove(&(me.actor.get_id(), attempt));
-        let (identity, playout) = (identity(id, &stream, start), Arc::new(SharedPlayoutBuffer::default()));
+        let identity = stream_identity(id, &stream, start);
+        let playout = Arc::new(SharedPlayoutBuffer::default());
         let (mut session, inputs) =
             Session::new(Arc::clone(&self.client), stream, identity, connection, Arc::clone(&playout));
-        let (mut tap, (stop, mut stopped)) = (inputs.clone(), oneshot::channel());
+        let mut tap = inputs.clone();
+        let (stop, mut stopped) = oneshot::channel();
         let listener = move |frame: &transcoder::TapFrame| tap.send_audio(&frame.voices[party.index()]);
         self.relay.listen(media, AudioTapPurpose::Stream, Some(Box::new(listener)));
-        self.relay.command_engine(media, MediaEngineCommand::PlayLive { to: side(party), playout: Some(playout) });
+        self.relay
+            .command_engine(media, MediaEngineCommand::PlayLive { to: to_relay_side(party), playout: Some(playout) });
         self.running.lock().insert(id, AudioStreamHandle { media, party, inputs, stop });
         let this = Arc::clone(self);
         supervise::spawn(async move {
@@ -116,7 +122,7 @@ impl WebSocketAudioStreams {
                     }
                     None => AudioStreamEndReason::Lost,
                 };
-                report(&me, attempt, end);
+                report_stream_end(&me, attempt, end);
                 std::future::pending().await
             };
             // An actor that ends without stopping its stream has handed the call to another node, or has failed.
@@ -127,13 +133,13 @@ impl WebSocketAudioStreams {
                 never = run => never,
             };
             drop(stopped);
-            this.forget(id);
+            this.remove_if_ended(id);
             session.close(is_over).await;
         });
     }
 
     /// Removes a call's handle if its task has ended. The call may already have a new one.
-    fn forget(&self, id: CallId) {
+    fn remove_if_ended(&self, id: CallId) {
         let mut running = self.running.lock();
         if running.get(&id).is_some_and(|running| running.stop.is_closed()) {
             running.remove(&id);
@@ -141,12 +147,13 @@ impl WebSocketAudioStreams {
     }
 }
 
-fn report(me: &CallRef, attempt: u32, end: AudioStreamEndReason) {
+fn report_stream_end(me: &CallRef, attempt: u32, end: AudioStreamEndReason) {
     me.cast(CallMessage::Input(Box::new(Input::Stream { attempt, end })));
 }
 
-fn identity(id: CallId, stream: &Stream, start: &AudioStreamStart) -> StreamIdentity {
-    let (call_id, [caller, called, call]) = (id.to_string(), Stream::PLACEHOLDERS);
+fn stream_identity(id: CallId, stream: &Stream, start: &AudioStreamStart) -> StreamIdentity {
+    let call_id = id.to_string();
+    let [caller, called, call] = Stream::PLACEHOLDERS;
     let fill =
         |value: &str| value.replace(call, &call_id).replace(called, &start.called).replace(caller, &start.caller);
     StreamIdentity {

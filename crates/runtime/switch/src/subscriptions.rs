@@ -60,34 +60,36 @@ impl Subscriptions {
     }
 
     /// Whether a request is for a subscription, by the tag in its To.
-    pub(crate) fn is_ours(tag: &[u8]) -> bool {
+    pub(crate) fn is_subscription_tag(tag: &[u8]) -> bool {
         tag.starts_with(SUBSCRIPTION_TAG_PREFIX.as_bytes())
     }
 
     /// Keeps phones up to date for as long as this future runs. Returns why it has failed.
-    pub(crate) async fn run(self: Arc<Self>) -> String {
+    pub(crate) async fn run_notifier(self: Arc<Self>) -> String {
         tokio::select! {
             biased;
             why = self.notify_subscribers() => why,
             why = self.update_phones() => why,
-            why = self.commit_relayed() => why,
+            why = self.commit_relayed_mwi() => why,
         }
     }
 
     async fn notify_subscribers(self: &Arc<Self>) -> String {
-        let (mut heard, mut copies, mut sending) =
-            (UserActivityReports::default(), replicator::SubscriptionReplicator::default(), JoinSet::new());
+        let mut heard = UserActivityReports::default();
+        let mut copies = replicator::SubscriptionReplicator::default();
+        let mut sending = JoinSet::new();
         let cluster = &self.calls.cluster;
         // After a restart of this actor, the results of its earlier NOTIFYs never arrive.
-        self.table.lock().release();
+        self.table.lock().stop_serving_all();
         loop {
             if self.table.lock().is_empty() {
                 self.woken.notified().await;
             }
             let watched = self.take_over();
-            let (activity, ()) = tokio::join!(heard.poll(&self.calls, &watched), copies.send(cluster, &self.table));
-            for (id, notification) in self.due(&watched, &activity) {
-                sending.spawn(Arc::clone(self).notify(id, notification));
+            let (activity, ()) =
+                tokio::join!(heard.poll_all_nodes(&self.calls, &watched), copies.send_records(cluster, &self.table));
+            for (id, notification) in self.begin_due_notifies(&watched, &activity) {
+                sending.spawn(Arc::clone(self).send_notify(id, notification));
             }
             tokio::time::sleep(MIN_NOTIFY_ROUND_INTERVAL).await;
             let _ =
@@ -101,35 +103,51 @@ impl Subscriptions {
     /// Takes over the subscriptions of failed nodes, if it serves their subscribers' shards, and its own from before a
     /// restart. Returns the users that this node's subscriptions watch.
     fn take_over(&self) -> UserWatchList {
-        let (cluster, now) = (&self.calls.cluster, supervise::now().mono);
-        let (me, replicated) = (cluster.me(), cluster.replicated());
-        let is_serving = |node: &NodeId| cluster.is_up(*node) && !cluster.reach.is_unreachable(*node);
+        let cluster = &self.calls.cluster;
+        let now = supervise::now().mono;
+        let me = cluster.own_node_id();
+        let replicated = cluster.replicated_state();
+        let is_serving = |node: &NodeId| cluster.is_up(*node) && !cluster.reachability.is_unreachable(*node);
         let serving: Vec<NodeId> = replicated.members().values().map(|member| member.id).filter(is_serving).collect();
-        let (mut table, mut watched) = (self.table.lock(), UserWatchList::default());
-        table.sweep((me, now), |record| {
-            record.holder == me || (!serving.contains(&record.holder) && cluster.acts_for(shard_of(&record.owner), now))
+        let mut table = self.table.lock();
+        let mut watched = UserWatchList::default();
+        table.expire_and_take_over((me, now), |record| {
+            record.holder == me
+                || (!serving.contains(&record.holder) && cluster.may_serve_shard(shard_of(&record.owner), now))
         });
-        for (.., subscription) in table.served().filter(|(.., it)| it.package != EventPackage::MessageSummary) {
-            watched.add(&subscription.user, subscription.package == EventPackage::Presence);
+        for (.., subscription) in
+            table.served_subscriptions().filter(|(.., it)| it.package != EventPackage::MessageSummary)
+        {
+            watched.add_user(&subscription.user, subscription.package == EventPackage::Presence);
         }
         watched
     }
 
     /// Begins the NOTIFYs that are due.
-    fn due(&self, watched: &UserWatchList, activity: &WatchedUserActivity) -> Vec<(u64, PreparedNotify)> {
-        let (tables, now) = (&self.calls.contexts.tables, supervise::now().mono);
-        let (view, mut table, mut due) = (tables.view(), self.table.lock(), Vec::new());
+    fn begin_due_notifies(
+        &self,
+        watched: &UserWatchList,
+        activity: &WatchedUserActivity,
+    ) -> Vec<(u64, PreparedNotify)> {
+        let tables = &self.calls.contexts.tables;
+        let now = supervise::now().mono;
+        let view = tables.view();
+        let mut table = self.table.lock();
+        let mut due = Vec::new();
         // A node that is fetching its tables again knows no users.
-        for (id, record, subscription) in table.served().filter(|_| tables.is_whole()) {
+        for (id, record, subscription) in table.served_subscriptions() {
+            if !tables.is_whole() {
+                continue;
+            }
             let user = &*subscription.user;
             let state = match subscription.package {
                 _ if !may_watch(&view, &record.owner, user) => NotifyState::Forbidden,
-                EventPackage::MessageSummary => NotifyState::Mailbox(mailbox(tables, user).unwrap_or_default()),
+                EventPackage::MessageSummary => NotifyState::Mailbox(mailbox_summary(tables, user).unwrap_or_default()),
                 EventPackage::Dialog if watched.users.contains(user) => {
                     NotifyState::Dialog(activity.calls.get(user).cloned())
                 }
                 EventPackage::Presence if watched.presence.contains(user) => {
-                    NotifyState::Presence(activity.presence(user, table.published(user, now)))
+                    NotifyState::Presence(activity.presence_of(user, table.latest_publication(user, now)))
                 }
                 // The phone has subscribed during the poll, so the user would appear idle.
                 EventPackage::Dialog | EventPackage::Presence => continue,
@@ -139,13 +157,22 @@ impl Subscriptions {
         due.into_iter().filter_map(|(id, state)| Some((id, table.begin_notify(id, state, now)?))).collect()
     }
 
-    async fn notify(self: Arc<Self>, id: u64, notification: PreparedNotify) {
-        let (clients, is_adopted) = (&self.clients, notification.is_adopted);
+    async fn send_notify(self: Arc<Self>, id: u64, notification: PreparedNotify) {
+        let clients = &self.clients;
+        let is_adopted = notification.is_adopted;
         let flow = if is_adopted { self.find_phone(&notification).await } else { Some(notification.flow) };
         let exchange = async {
             let Some(flow) = flow else { return std::future::pending().await };
             let branch = clients.routed_branch();
-            clients.request(&branch, notification.write(&flow, &clients.host(&flow), &branch), flow).await.ok()?.code()
+            clients
+                .send_request(
+                    &branch,
+                    notification.write_request(&flow, &clients.advertised_address(&flow), &branch),
+                    flow,
+                )
+                .await
+                .ok()?
+                .code()
         };
         let code = if is_adopted {
             tokio::time::timeout(NOTIFY_AFTER_TAKEOVER_TIMEOUT, exchange).await.ok().flatten()
@@ -157,49 +184,55 @@ impl Subscriptions {
 
     /// The flow to a phone whose node has failed. Behind NAT or on a connection, only its next REGISTER opens one.
     async fn find_phone(&self, notification: &PreparedNotify) -> Option<Flow> {
-        let (former, cluster) = (notification.flow, &self.calls.cluster);
+        let former = notification.flow;
+        let cluster = &self.calls.cluster;
         let aor = registrations::user_aor(self.calls.contexts.tables.view().user(&notification.subscriber)?);
-        let hops = registrations::find(&self.calls.effects.registrar, &aor).await;
+        let hops = registrations::find_next_hops(&self.calls.effects.registrar, &aor).await;
         let flows = hops.iter().filter_map(|hop| Some((hop.uri.as_deref(), cluster.usable_flow(hop.flow?)?)));
         let at_host = flows.filter(|(_, it)| (it.transport, it.remote.ip()) == (former.transport, former.remote.ip()));
         let best =
-            at_host.min_by_key(|(uri, flow)| (flow.remote != former.remote, *uri != Some(notification.target())));
-        let unchanged = cluster.usable_flow(former).or(Some(former)).filter(|_| !former.transport.is_reliable());
+            at_host.min_by_key(|(uri, flow)| (flow.remote != former.remote, *uri != Some(notification.target_uri())));
+        let unchanged =
+            if former.transport.is_reliable() { None } else { Some(cluster.usable_flow(former).unwrap_or(former)) };
         let registered = best.map(|(_, flow)| flow);
         // The registration may be that of the user's other phone in the same office, so the two are tried in turn.
         if notification.failures.is_multiple_of(2) { unchanged.or(registered) } else { registered.or(unchanged) }
     }
 
     /// At shutdown, asks the phones to subscribe again (RFC 6665 §4.1.3), unless other nodes will take over.
-    pub(crate) fn end(&self) {
-        let (cluster, now) = (&self.calls.cluster, supervise::now().mono);
-        if cluster.has_others()
-            && cluster.replicated().members().values().all(|it| it.protocol >= messaging::MIN_PROTOCOL)
+    pub(crate) fn end_for_shutdown(&self) {
+        let cluster = &self.calls.cluster;
+        let now = supervise::now().mono;
+        if cluster.has_other_call_nodes()
+            && cluster.replicated_state().members().values().all(|it| it.protocol >= messaging::MIN_PROTOCOL)
         {
             return;
         }
         let mut table = self.table.lock();
-        let served: Vec<u64> = table.served().map(|(id, ..)| id).collect();
+        let served: Vec<u64> = table.served_subscriptions().map(|(id, ..)| id).collect();
         for last in served.into_iter().filter_map(|id| table.begin_notify(id, NotifyState::Deactivated, now)) {
-            let (flow, branch) = (last.flow, self.clients.routed_branch());
-            self.clients.outlet.send(last.write(&flow, &self.clients.host(&flow), &branch), &flow);
+            let flow = last.flow;
+            let branch = self.clients.routed_branch();
+            self.clients
+                .sip_sender
+                .send_message(last.write_request(&flow, &self.clients.advertised_address(&flow), &branch), &flow);
         }
     }
 
     /// Answers another node's query for users' activity; returns `false` if it cannot be decoded.
-    pub(crate) fn answer(&self, question: &[u8], reply: Option<mesh::ReplySender>) -> bool {
-        activity::answer(&self.calls, question, reply).is_some()
+    pub(crate) fn answer_activity_query(&self, question: &[u8], reply: Option<mesh::ReplySender>) -> bool {
+        activity::answer_poll(&self.calls, question, reply).is_some()
     }
 
     /// Stores another node's records; returns `false` if they cannot be decoded.
-    pub(crate) fn receive(&self, body: &[u8], reply: Option<mesh::ReplySender>) -> bool {
+    pub(crate) fn receive_records(&self, body: &[u8], reply: Option<mesh::ReplySender>) -> bool {
         let Some((records, reply)) = replicator::decode(body, supervise::now().mono).zip(reply) else { return false };
         let mut table = self.table.lock();
         if table.is_empty() {
             self.woken.notify_one();
         }
         for (id, record) in records {
-            if !table.merge(id, record) {
+            if !table.merge_record(id, record) {
                 metrics::counter!("tandem_queue_full_total", "queue" => "subscriptions").increment(1);
             }
         }
@@ -208,21 +241,22 @@ impl Subscriptions {
     }
 
     /// What a subscriber would be notified of for each of these users.
-    pub(crate) async fn presence(&self, users: &[Arc<User>]) -> Vec<(Presence, MwiSummary)> {
+    pub(crate) async fn query_presence(&self, users: &[Arc<User>]) -> Vec<(Presence, MwiSummary)> {
         let mut watched = UserWatchList::default();
-        users.iter().for_each(|user| watched.add(&user.name, true));
-        let activity = UserActivityReports::default().poll(&self.calls, &watched).await;
-        let (table, now) = (self.table.lock(), supervise::now().mono);
+        users.iter().for_each(|user| watched.add_user(&user.name, true));
+        let activity = UserActivityReports::default().poll_all_nodes(&self.calls, &watched).await;
+        let table = self.table.lock();
+        let now = supervise::now().mono;
         let of = |user: &str| {
-            let messages = mailbox(&self.calls.contexts.tables, user).unwrap_or_default();
-            (activity.presence(user, table.published(user, now)), messages)
+            let messages = mailbox_summary(&self.calls.contexts.tables, user).unwrap_or_default();
+            (activity.presence_of(user, table.latest_publication(user, now)), messages)
         };
         users.iter().map(|user| of(&user.name)).collect()
     }
 }
 
 /// A user's voice messages, here and on an external server; `None` if it has neither mailbox.
-pub(crate) fn mailbox(tables: &raft_store::Handle, user: &str) -> Option<MwiSummary> {
+pub(crate) fn mailbox_summary(tables: &raft_store::Handle, user: &str) -> Option<MwiSummary> {
     let own = tables.voicemail_counts(user).map(|(new, old)| MwiSummary { new, old });
     own.into_iter().chain(tables.messaging().relayed(user)).reduce(MwiSummary::plus)
 }

@@ -41,7 +41,7 @@ use crate::cluster::Cluster;
 use crate::contexts::CallContextFactory;
 use crate::effects::CallEffectExecutor;
 use crate::replication::store::ReplicaStore;
-use crate::replication::wire::{NodeIncarnation, before, millis};
+use crate::replication::wire::{NodeIncarnation, instant_before, millis};
 use ::call::CallId;
 use ::call::effect::TakeoverReinviteResponse;
 use ownership::Lease;
@@ -87,7 +87,7 @@ impl Takeover {
         calls: Box<dyn LocalCalls>,
     ) -> Self {
         Self {
-            cluster: Arc::clone(&effects.outlet.cluster),
+            cluster: Arc::clone(&effects.sip_sender.cluster),
             contexts,
             effects,
             replicas,
@@ -113,7 +113,7 @@ impl Takeover {
         if let Some(mesh) = self.cluster.mesh() {
             self.note_heartbeats(&mesh.peers(), now);
             // A fenced node may have missed the end of the calls whose checkpoints it holds.
-            if self.incarnation().is_over(&self.cluster.replicated()) {
+            if self.own_incarnation().is_over(&self.cluster.replicated_state()) {
                 self.forget_postponed();
             } else {
                 self.offer_replicas();
@@ -121,27 +121,27 @@ impl Takeover {
             }
             self.follow_reclaim(now);
             self.follow_drain();
-            self.follow_audio(now);
+            self.start_audio_watch_if_needed(now);
             self.follow_party_keepalives(now);
         }
-        self.invites.expire(now);
+        self.invites.remove_expired(now);
         self.report_undecided_cdrs(now);
         let waiting = u32::try_from(self.queued_count() + self.postponed_count()).unwrap_or(u32::MAX);
         metrics::gauge!("tandem_takeover_waiting").set(f64::from(waiting));
     }
 
     /// Whether a call may be about to be taken over, here or from here.
-    pub(crate) fn may_have(&self, call: CallId) -> bool {
+    pub(crate) fn may_take_over(&self, call: CallId) -> bool {
         // In the order in which a call passes through them.
-        self.replicas.has(call) || self.postponed.has(call) || self.queue.has(call)
+        self.replicas.has_call(call) || self.postponed.has_call(call) || self.queue.has_call(call)
     }
 
     /// The number of a trunk's channels that are held by taken-over calls which their parties have not confirmed yet.
     /// Some of these calls may have ended when their node failed.
     pub(crate) fn count_unconfirmed_channels(&self, trunk: &str) -> usize {
-        let slots = self.calls.list().into_iter().map(|(_, call)| call.slot);
-        let unconfirmed = slots.filter(|slot| slot.replica(|replica| replica.is_unsure()));
-        let running: usize = unconfirmed.map(|slot| slot.holds(trunk)).sum();
+        let slots = self.calls.list_calls().into_iter().map(|(_, call)| call.slot);
+        let unconfirmed = slots.filter(|slot| slot.with_replica_tracker(|replica| replica.is_unconfirmed()));
+        let running: usize = unconfirmed.map(|slot| slot.count_channels_of(trunk)).sum();
         running + self.queue.count_channels(trunk) + self.postponed.count_channels(trunk)
     }
 
@@ -157,7 +157,7 @@ impl Takeover {
         self.queue.note_response(now, id, remote, outcome);
         match outcome {
             TakeoverReinviteResponse::Answered => {
-                if let Some(took) = slot.replica(|replica| replica.moved(now)) {
+                if let Some(took) = slot.with_replica_tracker(|replica| replica.note_leg_moved(now)) {
                     count_takeover("kept");
                     metrics::histogram!("tandem_takeover_seconds").record(took.as_secs_f64());
                 }
@@ -165,7 +165,7 @@ impl Takeover {
             // A takeover that is given back is counted then.
             TakeoverReinviteResponse::Gone | TakeoverReinviteResponse::Silent if slot.ownership().is_tentative() => {}
             TakeoverReinviteResponse::Gone | TakeoverReinviteResponse::Silent => {
-                if slot.replica(|replica| replica.gone()) {
+                if slot.with_replica_tracker(|replica| replica.note_takeover_failed()) {
                     count_takeover(if outcome == TakeoverReinviteResponse::Gone { "ended" } else { "silent" });
                 }
             }
@@ -173,8 +173,8 @@ impl Takeover {
         }
     }
 
-    fn incarnation(&self) -> NodeIncarnation {
-        NodeIncarnation::of(&self.cluster)
+    fn own_incarnation(&self) -> NodeIncarnation {
+        NodeIncarnation::of_this_node(&self.cluster)
     }
 
     fn lease(&self) -> Lease {
@@ -182,7 +182,7 @@ impl Takeover {
     }
 
     fn note_heartbeats(&self, peers: &[mesh::Peer], now: Instant) {
-        let replicated = self.cluster.replicated();
+        let replicated = self.cluster.replicated_state();
         let mut heartbeats = self.heartbeats.lock();
         heartbeats.retain(|node, _| peers.iter().any(|peer| peer.id == *node));
         for peer in peers.iter().filter(|peer| peer.is_heard()) {
@@ -190,7 +190,7 @@ impl Takeover {
             if (NodeIncarnation { node: peer.id, incarnation: peer.incarnation }).is_over(&replicated) {
                 continue;
             }
-            let at = before(now, millis(peer.silent + MAX_MESH_PEER_REPORT_AGE));
+            let at = instant_before(now, millis(peer.silent + MAX_MESH_PEER_REPORT_AGE));
             let last = heartbeats.entry(peer.id).or_insert(at);
             *last = at.max(*last);
         }

@@ -20,7 +20,7 @@ const MAX_TEXT_MESSAGE_COMMIT_ATTEMPTS: u32 = 600;
 const TEXT_MESSAGE_COMMIT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Commits a change; `None` if that has failed, although it may still be applied.
-pub(crate) async fn commit(tables: &raft_store::Handle, change: Change) -> Option<ChangeOutcome> {
+pub(crate) async fn commit_change(tables: &raft_store::Handle, change: Change) -> Option<ChangeOutcome> {
     // A sender waits for the other changes, and gets an error response if one fails.
     let attempts = if matches!(change, Change::Settle { .. } | Change::Delete { .. }) {
         MAX_TEXT_MESSAGE_COMMIT_ATTEMPTS
@@ -45,28 +45,31 @@ pub(crate) async fn commit(tables: &raft_store::Handle, change: Change) -> Optio
 
 /// Sends a user's stored texts to its phones, oldest first. Returns `false` if that should be repeated soon. A text
 /// that the phones reject stays for the next registration, and does not hold up the others.
-pub(crate) async fn deliver(clients: &Arc<ClientTransactions>, user: &User, hops: &[NextHop]) -> bool {
-    let (tables, shard) = (&clients.outlet.tables, shard_of(&user_aor(user)));
+pub(crate) async fn deliver_stored_texts(clients: &Arc<ClientTransactions>, user: &User, hops: &[NextHop]) -> bool {
+    let tables = &clients.sip_sender.tables;
+    let shard = shard_of(&user_aor(user));
     if hops.is_empty() {
         return true;
     }
     let waiting: Vec<u64> = tables.messaging().texts(&user.name).map(|text| text.id).collect();
     for id in waiting {
         // Without its lease, this node could not delete the text, and another may be delivering it.
-        if !clients.outlet.cluster.acts_for(shard, supervise::now().mono) {
+        if !clients.sip_sender.cluster.may_serve_shard(shard, supervise::now().mono) {
             return false;
         }
         let text = tables.messaging().texts(&user.name).find(|text| text.id == id).cloned();
         let Some(text) = text else { continue };
-        let mut forks = clients.fork(Method::Message, hops, |request, _, host| write(request, &text, host));
-        let (mut is_accepted, mut is_rejected) = (false, false);
+        let mut forks =
+            clients.send_to_each_contact(Method::Message, hops, |request, _, host| write_message(request, &text, host));
+        let mut is_accepted = false;
+        let mut is_rejected = false;
         while !is_accepted && let Some(code) = forks.join_next().await {
             is_accepted = matches!(code, Ok(Some(200..300)));
             is_rejected |= matches!(code, Ok(Some(_)));
         }
         forks.detach_all();
         if is_accepted {
-            commit(tables, Change::Delete { user: user.name.clone(), id }).await;
+            commit_change(tables, Change::Delete { user: user.name.clone(), id }).await;
         } else if !is_rejected {
             return false;
         }
@@ -74,7 +77,7 @@ pub(crate) async fn deliver(clients: &Arc<ClientTransactions>, user: &User, hops
     true
 }
 
-fn write(request: MessageBuilder, text: &Text, host: &str) -> Bytes {
+fn write_message(request: MessageBuilder, text: &Text, host: &str) -> Bytes {
     let from = match &*text.from {
         "" => "\"Anonymous\" <sip:anonymous@anonymous.invalid>".to_owned(),
         user => format!("{}<sip:{user}@{host}>", text.display),

@@ -23,16 +23,16 @@ const MAX_SPARE_TIMER_LIST_CAPACITY: usize = 64;
 
 struct TimerEntry<T> {
     deadline: Instant,
-    who: T,
+    owner: T,
 }
 
 struct TimerWheel<T> {
     slots: Vec<Vec<TimerEntry<T>>>,
     /// The first tick that has not fired yet.
-    next: u64,
+    next_tick: u64,
     armed: usize,
     /// Emptied lists of timers, kept for reuse. The last one was just used and is still in the CPU cache.
-    spare: Vec<Vec<TimerEntry<T>>>,
+    reusable_lists: Vec<Vec<TimerEntry<T>>>,
 }
 
 /// The number of timing wheels. Timers are spread over several to reduce lock contention.
@@ -41,10 +41,10 @@ const TIMER_WHEEL_COUNT: usize = 4;
 /// The timer wheels, shared by the actors that arm timers and the task that advances them.
 pub struct TimerWheels<T> {
     wheels: [Mutex<TimerWheel<T>>; TIMER_WHEEL_COUNT],
-    /// The end of the current [`Self::sleep`] in microseconds, if it skips ticks.
+    /// The end of the current [`Self::sleep_until_woken`] in microseconds, if it skips ticks.
     sleeps_until: AtomicU64,
     /// Ends that sleep for an earlier timer.
-    earlier: Notify,
+    earlier_timer_armed: Notify,
 }
 
 impl<T> TimerWheels<T> {
@@ -52,20 +52,20 @@ impl<T> TimerWheels<T> {
     #[must_use]
     pub fn new(now: Instant) -> Self {
         let wheels = [0; TIMER_WHEEL_COUNT].map(|_| Mutex::new(TimerWheel::new(now)));
-        Self { wheels, sleeps_until: AtomicU64::new(0), earlier: Notify::new() }
+        Self { wheels, sleeps_until: AtomicU64::new(0), earlier_timer_armed: Notify::new() }
     }
 
     /// Arms a timer that expires at `deadline`. `who` identifies its owner and is returned on expiry.
-    pub fn arm(&self, deadline: Instant, who: T) {
+    pub fn arm_timer(&self, deadline: Instant, who: T) {
         // The low digits of a deadline are random enough.
         let wheel = usize::try_from(deadline.as_micros() % TIMER_WHEEL_COUNT as u64).unwrap_or(0);
-        self.wheels[wheel].lock().arm(deadline, who);
+        self.wheels[wheel].lock().arm_timer(deadline, who);
         if deadline.as_micros() < self.sleeps_until.load(SeqCst) {
-            self.earlier.notify_one();
+            self.earlier_timer_armed.notify_one();
         }
     }
 
-    /// Whether the task that advances the wheels may skip all ticks before `end`, with [`Self::sleep`].
+    /// Whether the task that advances the wheels may skip all ticks before `end`, with [`Self::sleep_until_woken`].
     pub fn may_sleep_until(&self, end: Instant) -> bool {
         // Set first, so that a timer that is armed meanwhile is either found or ends the sleep.
         self.sleeps_until.store(end.as_micros(), SeqCst);
@@ -77,20 +77,20 @@ impl<T> TimerWheels<T> {
     }
 
     /// Sleeps for `pause`, or until a timer is armed that expires before the time given to [`Self::may_sleep_until`].
-    pub async fn sleep(&self, pause: Duration) {
-        let _ = tokio::time::timeout(pause, self.earlier.notified()).await;
+    pub async fn sleep_until_woken(&self, pause: Duration) {
+        let _ = tokio::time::timeout(pause, self.earlier_timer_armed.notified()).await;
     }
 
     /// Advances the wheels and returns the owners of all expired timers.
-    pub fn turn(&self, now: Instant) -> Vec<T> {
+    pub fn take_expired(&self, now: Instant) -> Vec<T> {
         let mut due = Vec::new();
-        self.wheels.iter().for_each(|wheel| wheel.lock().turn(now, &mut due));
+        self.wheels.iter().for_each(|wheel| wheel.lock().take_expired(now, &mut due));
         due
     }
 
     /// The number of armed timers.
     #[must_use]
-    pub fn armed(&self) -> usize {
+    pub fn armed_count(&self) -> usize {
         self.wheels.iter().map(|wheel| wheel.lock().armed).sum()
     }
 }
@@ -99,23 +99,23 @@ impl<T> TimerWheel<T> {
     fn new(now: Instant) -> Self {
         Self {
             slots: (0..TIMER_WHEEL_SLOTS).map(|_| Vec::new()).collect(),
-            next: tick(now),
+            next_tick: tick_of(now),
             armed: 0,
-            spare: Vec::new(),
+            reusable_lists: Vec::new(),
         }
     }
 
-    fn arm(&mut self, deadline: Instant, who: T) {
-        self.put(TimerEntry { deadline, who });
+    fn arm_timer(&mut self, deadline: Instant, owner: T) {
+        self.insert_entry(TimerEntry { deadline, owner });
         self.armed += 1;
     }
 
-    fn put(&mut self, entry: TimerEntry<T>) {
+    fn insert_entry(&mut self, entry: TimerEntry<T>) {
         // Round up, so that no timer fires early.
-        let at = (tick(entry.deadline) + 1).clamp(self.next, self.next + TIMER_WHEEL_SLOTS as u64 - 1);
-        let list = &mut self.slots[slot(at)];
+        let at = (tick_of(entry.deadline) + 1).clamp(self.next_tick, self.next_tick + TIMER_WHEEL_SLOTS as u64 - 1);
+        let list = &mut self.slots[slot_of(at)];
         if list.capacity() == 0
-            && let Some(spare) = self.spare.pop()
+            && let Some(spare) = self.reusable_lists.pop()
         {
             *list = spare;
         }
@@ -123,41 +123,41 @@ impl<T> TimerWheel<T> {
     }
 
     fn is_free_before(&self, end: Instant) -> bool {
-        self.armed == 0 || (self.next..tick(end)).all(|at| self.slots[slot(at)].is_empty())
+        self.armed == 0 || (self.next_tick..tick_of(end)).all(|at| self.slots[slot_of(at)].is_empty())
     }
 
-    fn turn(&mut self, now: Instant, due: &mut Vec<T>) {
-        let current = tick(now);
+    fn take_expired(&mut self, now: Instant, due: &mut Vec<T>) {
+        let current = tick_of(now);
         if self.armed == 0 {
-            self.next = self.next.max(current);
+            self.next_tick = self.next_tick.max(current);
             return;
         }
-        while self.next <= current {
-            let index = slot(self.next);
-            self.next += 1;
+        while self.next_tick <= current {
+            let index = slot_of(self.next_tick);
+            self.next_tick += 1;
             let mut rung = std::mem::take(&mut self.slots[index]);
             for entry in rung.drain(..) {
                 if entry.deadline <= now {
                     self.armed -= 1;
-                    due.push(entry.who);
+                    due.push(entry.owner);
                 } else {
-                    self.put(entry);
+                    self.insert_entry(entry);
                 }
             }
             if (1..=MAX_SPARE_TIMER_LIST_CAPACITY).contains(&rung.capacity())
-                && self.spare.len() < MAX_SPARE_TIMER_LISTS
+                && self.reusable_lists.len() < MAX_SPARE_TIMER_LISTS
             {
-                self.spare.push(rung);
+                self.reusable_lists.push(rung);
             }
         }
     }
 }
 
-fn tick(at: Instant) -> u64 {
+fn tick_of(at: Instant) -> u64 {
     at.as_micros() / u64::try_from(TIMER_WHEEL_TICK.as_micros()).unwrap_or(1)
 }
 
-fn slot(tick: u64) -> usize {
+fn slot_of(tick: u64) -> usize {
     usize::try_from(tick % TIMER_WHEEL_SLOTS as u64).unwrap_or(0)
 }
 
@@ -172,11 +172,12 @@ mod tests {
     #[tokio::test]
     async fn ticks_are_skipped_only_while_no_timer_is_due() {
         let timers = TimerWheels::new(ms(0));
-        timers.arm(ms(75), "a");
+        timers.arm_timer(ms(75), "a");
         assert!(timers.may_sleep_until(ms(50)) && !timers.may_sleep_until(ms(100)));
         assert!(timers.may_sleep_until(ms(50)));
-        timers.arm(ms(20), "b");
-        let slept = tokio::time::timeout(Duration::from_secs(5), timers.sleep(Duration::from_secs(60))).await;
+        timers.arm_timer(ms(20), "b");
+        let slept =
+            tokio::time::timeout(Duration::from_secs(5), timers.sleep_until_woken(Duration::from_secs(60))).await;
         assert!(slept.is_ok(), "an earlier timer ends the sleep");
         assert!(!timers.may_sleep_until(ms(50)));
     }
@@ -184,32 +185,32 @@ mod tests {
     #[test]
     fn timer_fires_within_two_ticks_after_its_deadline() {
         let timers = TimerWheels::new(ms(0));
-        timers.arm(ms(505), "a");
+        timers.arm_timer(ms(505), "a");
         for at in 0..505 {
-            assert!(timers.turn(ms(at)).is_empty(), "early at {at}");
+            assert!(timers.take_expired(ms(at)).is_empty(), "early at {at}");
         }
-        let rung = (505..=520).find(|at| !timers.turn(ms(*at)).is_empty());
+        let rung = (505..=520).find(|at| !timers.take_expired(ms(*at)).is_empty());
         assert!(rung.is_some(), "late");
-        assert_eq!(timers.armed(), 0);
+        assert_eq!(timers.armed_count(), 0);
     }
 
     #[test]
     fn distant_deadline_wraps_around_and_past_deadline_fires_at_once() {
         let timers = TimerWheels::new(ms(0));
-        timers.arm(ms(200_000), "far");
-        assert!(timers.turn(ms(150_000)).is_empty());
-        timers.arm(ms(10), "past");
-        assert_eq!(timers.turn(ms(150_020)), ["past"]);
-        assert!(timers.turn(ms(199_990)).is_empty());
-        assert_eq!(timers.turn(ms(200_020)), ["far"]);
+        timers.arm_timer(ms(200_000), "far");
+        assert!(timers.take_expired(ms(150_000)).is_empty());
+        timers.arm_timer(ms(10), "past");
+        assert_eq!(timers.take_expired(ms(150_020)), ["past"]);
+        assert!(timers.take_expired(ms(199_990)).is_empty());
+        assert_eq!(timers.take_expired(ms(200_020)), ["far"]);
     }
 
     #[test]
     fn no_timer_is_lost_when_the_wheel_advances_late() {
         let timers = TimerWheels::new(ms(0));
         for at in 0..1000 {
-            timers.arm(ms(at * 7), at);
+            timers.arm_timer(ms(at * 7), at);
         }
-        assert_eq!(timers.turn(ms(1_000_000)).len(), 1000);
+        assert_eq!(timers.take_expired(ms(1_000_000)).len(), 1000);
     }
 }

@@ -57,7 +57,7 @@ use trunk_actor::TrunkActorMessage;
 use trunk_metrics::TrunkMetrics;
 pub use trunk_metrics::{Histogram, TrunkTrafficCounters};
 use user_channels::UserChannels;
-pub(crate) use user_channels::noted;
+pub(crate) use user_channels::channel_key;
 
 /// How long a trunk's actor may take to stop at shutdown, including unregistering from the carrier.
 const TRUNK_ACTOR_STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -66,17 +66,17 @@ const TRUNK_ACTOR_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct TrunkRuntime {
     name: Arc<str>,
     share: Mutex<QuotaShare>,
-    leading: Mutex<QuotaCoordinator>,
+    coordinator: Mutex<QuotaCoordinator>,
     pub(crate) gateways: Mutex<GatewaySet>,
-    pub(crate) troubles: Mutex<TrunkFaults>,
-    pub(crate) figures: TrunkMetrics,
+    pub(crate) faults: Mutex<TrunkFaults>,
+    pub(crate) metrics: TrunkMetrics,
     pub(crate) mailbox: ActorHandle<TrunkActorMessage>,
     /// Since when we have been registered with the carrier, if we are.
     pub(crate) registered: Mutex<Option<Instant>>,
     binding: Mutex<service_route::CarrierRegistrationRoute>,
     /// How many of this node's attempts to register have gone unanswered.
-    unanswered: AtomicU32,
-    followed: AppliedTrunkConfig,
+    unanswered_registers: AtomicU32,
+    applied_config: AppliedTrunkConfig,
 }
 
 /// The configuration revision from which the trunk's runtime state was last updated.
@@ -96,15 +96,15 @@ impl Default for AppliedTrunkConfig {
 
 /// The runtime state of all trunks on this node. A deleted trunk's state is kept while calls still hold its channels.
 pub struct Trunks {
-    gates: ArcSwap<FxHashMap<Arc<str>, Arc<TrunkRuntime>>>,
-    adding: Mutex<()>,
+    runtimes: ArcSwap<FxHashMap<Arc<str>, Arc<TrunkRuntime>>>,
+    add_lock: Mutex<()>,
     fencings: FencingTracker,
-    lines: UserChannels,
+    user_channels: UserChannels,
     tables: raft_store::Handle,
     cluster: Arc<Cluster>,
     /// The checkpoints held for other nodes' calls. A failed node's calls must be counted before its channels are
     /// reallocated.
-    kept: Arc<ReplicaStore>,
+    replica_store: Arc<ReplicaStore>,
     prober: TrunkRequestSender,
     /// Trunk quality statistics, aggregated over all nodes.
     pub quality: Arc<CarrierRuntimeState>,
@@ -163,17 +163,17 @@ impl Trunks {
     pub(crate) fn new(
         tables: raft_store::Handle,
         cluster: Arc<Cluster>,
-        kept: Arc<ReplicaStore>,
+        replica_store: Arc<ReplicaStore>,
         (clients, resolver): (Arc<ClientTransactions>, Resolver),
     ) -> Self {
         Self {
-            gates: ArcSwap::default(),
-            adding: Mutex::default(),
+            runtimes: ArcSwap::default(),
+            add_lock: Mutex::default(),
             fencings: FencingTracker::default(),
-            lines: UserChannels::default(),
+            user_channels: UserChannels::default(),
             tables,
             cluster,
-            kept,
+            replica_store,
             prober: TrunkRequestSender { clients, resolver },
             quality: Arc::default(),
             loops: Arc::default(),
@@ -192,108 +192,110 @@ impl Trunks {
     }
 
     /// Returns a trunk's runtime state, creating it on first use.
-    pub(crate) fn gate(&self, trunk: &Trunk) -> Arc<TrunkRuntime> {
+    pub(crate) fn runtime_for(&self, trunk: &Trunk) -> Arc<TrunkRuntime> {
         loop {
-            if let Some(gate) = self.known(&trunk.name) {
-                return gate;
+            if let Some(runtime) = self.find_runtime(&trunk.name) {
+                return runtime;
             }
-            self.add_gates(std::iter::once(trunk));
+            self.add_runtimes(std::iter::once(trunk));
         }
     }
 
     /// Creates the runtime state of the trunks that have none. It copies the map once, however many they are.
-    fn add_gates<'t>(&self, trunks: impl Iterator<Item = &'t Trunk>) {
-        let _one_at_a_time = self.adding.lock();
-        let known = self.gates.load();
+    fn add_runtimes<'t>(&self, trunks: impl Iterator<Item = &'t Trunk>) {
+        let _one_at_a_time = self.add_lock.lock();
+        let known = self.runtimes.load();
         let mut missing = trunks.filter(|trunk| !known.contains_key(&trunk.name)).peekable();
         if missing.peek().is_some() {
-            let mut gates = FxHashMap::clone(&known);
-            gates.extend(missing.map(|trunk| (Arc::clone(&trunk.name), self.create_gate(trunk))));
-            self.gates.store(Arc::new(gates));
+            let mut runtimes = FxHashMap::clone(&known);
+            runtimes.extend(missing.map(|trunk| (Arc::clone(&trunk.name), self.create_runtime(trunk))));
+            self.runtimes.store(Arc::new(runtimes));
         }
     }
 
-    fn create_gate(&self, trunk: &Trunk) -> Arc<TrunkRuntime> {
-        let gate = Arc::new(TrunkRuntime {
+    fn create_runtime(&self, trunk: &Trunk) -> Arc<TrunkRuntime> {
+        let runtime = Arc::new(TrunkRuntime {
             name: Arc::clone(&trunk.name),
             share: Mutex::new(QuotaShare::new(trunk, &self.cluster)),
-            leading: Mutex::default(),
+            coordinator: Mutex::default(),
             gateways: Mutex::new(GatewaySet::default()),
-            troubles: Mutex::default(),
-            figures: TrunkMetrics::default(),
+            faults: Mutex::default(),
+            metrics: TrunkMetrics::default(),
             mailbox: ActorHandle::default(),
             registered: Mutex::new(None),
             binding: Mutex::default(),
-            unanswered: AtomicU32::new(0),
-            followed: AppliedTrunkConfig::default(),
+            unanswered_registers: AtomicU32::new(0),
+            applied_config: AppliedTrunkConfig::default(),
         });
-        configure(&gate, trunk);
-        gate
+        configure_gateways(&runtime, trunk);
+        runtime
     }
 
-    fn known(&self, name: &str) -> Option<Arc<TrunkRuntime>> {
-        self.gates.load().get(name).map(Arc::clone)
+    fn find_runtime(&self, name: &str) -> Option<Arc<TrunkRuntime>> {
+        self.runtimes.load().get(name).map(Arc::clone)
     }
 
     /// Returns a trunk's runtime state with its current limits and gateways, or `None` if the trunk was removed. The
     /// first use after a configuration change updates that state, so no new call uses the old limits once the change is
     /// acknowledged. Calls in progress are unaffected.
-    pub(crate) fn current(&self, trunk: &Trunk) -> Option<Arc<TrunkRuntime>> {
-        let gate = self.gate(trunk);
-        if gate.followed.revision.load(Ordering::Acquire) != self.tables.load().revision {
-            let todo = self.renew(&gate);
-            gate.perform(self, todo);
+    pub(crate) fn current_runtime(&self, trunk: &Trunk) -> Option<Arc<TrunkRuntime>> {
+        let runtime = self.runtime_for(trunk);
+        if runtime.applied_config.revision.load(Ordering::Acquire) != self.tables.load().revision {
+            let actions = self.reconfigure_runtime(&runtime);
+            runtime.perform_quota_actions(self, actions);
         }
-        let is_gone = gate.followed.is_gone.load(Ordering::Relaxed);
-        (!is_gone).then_some(gate)
+        let is_gone = runtime.applied_config.is_gone.load(Ordering::Relaxed);
+        (!is_gone).then_some(runtime)
     }
 
     /// Acquires a channel of a SIP user, if one is free.
-    pub(crate) fn acquire_line(&self, user: &User) -> bool {
-        self.lines.acquire(user)
+    pub(crate) fn acquire_user_channel(&self, user: &User) -> bool {
+        self.user_channels.acquire_channel(user)
     }
 
     /// Updates a trunk's runtime state from the tables. Concurrent callers wait.
-    fn renew(&self, gate: &TrunkRuntime) -> QuotaActions {
-        let mut known = gate.followed.row.lock();
+    fn reconfigure_runtime(&self, runtime: &TrunkRuntime) -> QuotaActions {
+        let mut known = runtime.applied_config.row.lock();
         let view = self.tables.load();
-        let row = view.limited(&gate.name);
+        let row = view.limited(&runtime.name);
         let is_same = known.as_ref().zip(row).is_some_and(|(known, row)| Arc::ptr_eq(known, row));
-        let todo = match row {
+        let actions = match row {
             Some(row) if !is_same => {
-                configure(gate, row);
-                self.resize(gate, row)
+                configure_gateways(runtime, row);
+                self.apply_limits(runtime, row)
             }
             _ => QuotaActions::default(),
         };
         *known = row.map(Arc::clone);
-        gate.followed.is_gone.store(row.is_none(), Ordering::Relaxed);
-        gate.followed.revision.store(view.revision, Ordering::Release);
-        todo
+        runtime.applied_config.is_gone.store(row.is_none(), Ordering::Relaxed);
+        runtime.applied_config.revision.store(view.revision, Ordering::Release);
+        actions
     }
 
     /// The gateways that a call should try, in order, from the call's version of the trunk row. `all` includes gateways
     /// considered down.
     #[must_use]
-    pub fn candidates(&self, trunk: &Trunk, now: Instant, seed: u64, all: bool) -> Vec<schema::Gateway> {
+    pub fn gateway_candidates(&self, trunk: &Trunk, now: Instant, seed: u64, all: bool) -> Vec<schema::Gateway> {
         // A call may use a new trunk before its state has been set up.
-        let Some(gate) = self.known(&trunk.name).or_else(|| self.current(trunk)) else { return Vec::new() };
+        let Some(runtime) = self.find_runtime(&trunk.name).or_else(|| self.current_runtime(trunk)) else {
+            return Vec::new();
+        };
         let rows = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);
-        gate.gateways.lock().trial(rows, now, seed, all)
+        runtime.gateways.lock().trial(rows, now, seed, all)
     }
 
     /// Whether all gateways of a trunk are known to be unavailable.
     #[must_use]
     pub fn is_down(&self, trunk: &Trunk, now: Instant) -> bool {
-        self.known(&trunk.name).is_some_and(|gate| {
-            let gateways = gate.gateways.lock();
+        self.find_runtime(&trunk.name).is_some_and(|runtime| {
+            let gateways = runtime.gateways.lock();
             !gateways.gateways().is_empty() && !gateways.is_usable(now)
         })
     }
 
     /// Records a call's outcome with a gateway.
-    pub fn outcome(&self, trunk: &str, gateway: &str, outcome: GatewayOutcome, now: Instant) {
-        let Some(gate) = self.known(trunk) else { return };
+    pub fn record_gateway_outcome(&self, trunk: &str, gateway: &str, outcome: GatewayOutcome, now: Instant) {
+        let Some(runtime) = self.find_runtime(trunk) else { return };
         let learnt = match outcome {
             GatewayOutcome::Alive => gateway::GatewayRequestOutcome::Response,
             GatewayOutcome::Unavailable(seconds) => gateway::GatewayRequestOutcome::Unavailable {
@@ -303,16 +305,17 @@ impl Trunks {
                 gateway::GatewayRequestOutcome::Silence
             }
         };
-        let mut gateways = gate.gateways.lock();
+        let mut gateways = runtime.gateways.lock();
         let Some(index) = gateways.gateways().iter().position(|g| &*g.row().address == gateway) else { return };
         let Some(machine) = gateways.gateway_mut(index) else { return };
-        let (before, address) = ((machine.state(), machine.poll_timeout()), Arc::clone(&machine.row().address));
+        let before = (machine.state(), machine.poll_timeout());
+        let address = Arc::clone(&machine.row().address);
         machine.handle_call(now, learnt);
         let moved = before.0 != machine.state() || machine.poll_timeout() < before.1;
         drop(gateways);
-        gate.troubles.lock().note(&address, TrunkFault::of_call(outcome));
+        runtime.faults.lock().record_gateway_fault(&address, TrunkFault::of_call(outcome));
         if moved {
-            gate.mailbox.cast(TrunkActorMessage::Look);
+            runtime.mailbox.cast(TrunkActorMessage::Look);
         }
     }
 
@@ -320,16 +323,16 @@ impl Trunks {
     ///
     /// # Errors
     /// Returns the reason, for the call to report, if no address is found.
-    pub(crate) async fn locate(
+    pub(crate) async fn resolve_gateways(
         &self,
         trunk: &Trunk,
         gateways: &[schema::Gateway],
         seed: u64,
     ) -> Result<NextHops, ChannelRefusal> {
-        match hops::find(&self.prober.resolver, gateways, hops::proxy_of(trunk), seed).await {
-            Ok(hops) => Ok(self.guide(trunk, hops)),
+        match hops::resolve_gateways(&self.prober.resolver, gateways, hops::proxy_of(trunk), seed).await {
+            Ok(hops) => Ok(self.apply_service_route(trunk, hops)),
             Err(why) => {
-                self.unresolved(&trunk.name, gateways, why);
+                self.record_unresolved_gateways(&trunk.name, gateways, why);
                 Err(if why == ResolveError::Unanswered {
                     ChannelRefusal::Unanswered
                 } else {
@@ -340,19 +343,19 @@ impl Trunks {
     }
 
     /// Records that none of these gateways could be resolved.
-    fn unresolved(&self, trunk: &str, gateways: &[schema::Gateway], why: ResolveError) {
-        let Some(gate) = self.known(trunk) else { return };
+    fn record_unresolved_gateways(&self, trunk: &str, gateways: &[schema::Gateway], why: ResolveError) {
+        let Some(runtime) = self.find_runtime(trunk) else { return };
         for gateway in gateways {
             // Subsequent calls try other gateways first instead of also waiting for DNS.
-            self.outcome(trunk, &gateway.address, GatewayOutcome::Unreachable, supervise::now().mono);
-            gate.troubles.lock().note(&gateway.address, Some(TrunkFault::Unresolved(why)));
+            self.record_gateway_outcome(trunk, &gateway.address, GatewayOutcome::Unreachable, supervise::now().mono);
+            runtime.faults.lock().record_gateway_fault(&gateway.address, Some(TrunkFault::Unresolved(why)));
         }
     }
 
     /// Stops every trunk's actor while it is still possible to unregister from the carriers.
-    pub(crate) async fn leave(&self) {
+    pub(crate) async fn stop_and_unregister(&self) {
         let mut leaving = JoinSet::new();
-        for actor in self.gates.load().values().filter_map(|gate| gate.mailbox.actor()) {
+        for actor in self.runtimes.load().values().filter_map(|runtime| runtime.mailbox.actor()) {
             leaving.spawn(async move {
                 actor.stop_and_wait(Some("shutdown".to_owned()), Some(TRUNK_ACTOR_STOP_TIMEOUT)).await
             });
@@ -361,7 +364,7 @@ impl Trunks {
     }
 
     /// Updates the metrics for a call event.
-    pub fn count(&self, event: &MetricEvent) {
+    pub fn count_call_event(&self, event: &MetricEvent) {
         let name = match event {
             MetricEvent::Moved { .. }
             | MetricEvent::Transferring
@@ -380,7 +383,7 @@ impl Trunks {
                 return metrics::counter!("tandem_stir_signatures_total", "result" => *result).increment(1);
             }
             MetricEvent::SetupEnded { customer, result, rejected } => {
-                return self.customers.count(customer, *result, *rejected);
+                return self.customers.count_setup_result(customer, *result, *rejected);
             }
             MetricEvent::NotMoved { trunk, outcome, .. } => {
                 tracing::warn!(%trunk, outcome, "takeover: a party did not accept the re-INVITE; its call is ended");
@@ -401,24 +404,24 @@ impl Trunks {
             }
             return;
         }
-        match self.known(name) {
-            Some(gate) => gate.figures.count(event),
+        match self.find_runtime(name) {
+            Some(runtime) => runtime.metrics.count_event(event),
             None if Trunk::names_local_party(name) || name.starts_with(Trunk::TEST_PREFIX) => {}
             // Phones have no trunk; their calls are counted together.
-            None => TrunkMetrics::of_phones().count(event),
+            None => TrunkMetrics::of_phones().count_event(event),
         }
     }
 
     /// The status of every trunk, and the channels of every account that has a limit.
     #[must_use]
-    pub fn standings(&self, view: &View) -> Vec<TrunkStatus> {
-        self.standings_of(view.trunks().chain(view.pools()))
+    pub fn list_statuses(&self, view: &View) -> Vec<TrunkStatus> {
+        self.statuses_of(view.trunks().chain(view.pools()))
     }
 
     /// The status of these trunks, sorted by name.
     #[must_use]
-    pub fn standings_of<'v>(&self, trunks: impl Iterator<Item = &'v Arc<Trunk>>) -> Vec<TrunkStatus> {
-        let mut all: Vec<_> = trunks.map(|trunk| self.standing(trunk)).collect();
+    pub fn statuses_of<'v>(&self, trunks: impl Iterator<Item = &'v Arc<Trunk>>) -> Vec<TrunkStatus> {
+        let mut all: Vec<_> = trunks.map(|trunk| self.trunk_status(trunk)).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }
@@ -426,9 +429,9 @@ impl Trunks {
     /// The ingress and egress traffic of each trunk. Phones are listed under an empty name. A removed trunk is listed
     /// while it has calls.
     #[must_use]
-    pub fn traffic(&self, view: &View) -> Vec<(Arc<str>, [TrunkTrafficCounters; 2])> {
-        let gates = self.gates.load();
-        let named = gates.values().map(|gate| (Arc::clone(&gate.name), gate.figures.traffic()));
+    pub fn list_traffic(&self, view: &View) -> Vec<(Arc<str>, [TrunkTrafficCounters; 2])> {
+        let runtimes = self.runtimes.load();
+        let named = runtimes.values().map(|runtime| (Arc::clone(&runtime.name), runtime.metrics.traffic()));
         let has_calls = |traffic: &[TrunkTrafficCounters; 2]| traffic.iter().any(|way| way.active != 0);
         let mut all: Vec<_> =
             named.filter(|(name, traffic)| view.trunk(name).is_some() || has_calls(traffic)).collect();
@@ -437,11 +440,11 @@ impl Trunks {
         all
     }
 
-    fn standing(&self, trunk: &Trunk) -> TrunkStatus {
-        let gate = self.known(&trunk.name);
-        let (used, held, incarnation, limits) = gate.as_ref().map_or((0, 0, 0, Limits::of(trunk)), |gate| {
-            let share = gate.share.lock();
-            (share.used(), share.held(), share.incarnation(), share.limits())
+    fn trunk_status(&self, trunk: &Trunk) -> TrunkStatus {
+        let runtime = self.find_runtime(&trunk.name);
+        let (used, held, incarnation, limits) = runtime.as_ref().map_or((0, 0, 0, Limits::of(trunk)), |runtime| {
+            let share = runtime.share.lock();
+            (share.used_channels(), share.allocated_channels(), share.incarnation(), share.limits())
         });
         let wants_registration = trunk.egress.as_ref().is_some_and(|egress| egress.register.is_some());
         TrunkStatus {
@@ -450,16 +453,16 @@ impl Trunks {
             leased: limits.channels.map(|_| held),
             held,
             incarnation,
-            lent: gate.as_ref().and_then(|gate| gate.leading.lock().lent()),
-            alone: gate.as_ref().and_then(|gate| gate.share.lock().alone()),
+            lent: runtime.as_ref().and_then(|runtime| runtime.coordinator.lock().allocated_channels()),
+            alone: runtime.as_ref().and_then(|runtime| runtime.share.lock().channels_while_isolated()),
             channels: limits.channels,
             cps: limits.cps,
-            gateways: gate.as_ref().map_or_else(Vec::new, |gate| gate.list_gateway_states()),
-            responded: gate.as_ref().map_or_else(Vec::new, |gate| gate.list_responded_gateways()),
-            troubles: gate.as_ref().map_or_else(Vec::new, |gate| gate.troubled()),
-            unregistered: gate.as_ref().and_then(|gate| gate.troubles.lock().registration),
-            traffic: gate.as_ref().map(|gate| gate.figures.traffic()).unwrap_or_default(),
-            registered: wants_registration.then(|| gate.is_some_and(|gate| gate.registered.lock().is_some())),
+            gateways: runtime.as_ref().map_or_else(Vec::new, |runtime| runtime.list_gateway_states()),
+            responded: runtime.as_ref().map_or_else(Vec::new, |runtime| runtime.list_responded_gateways()),
+            troubles: runtime.as_ref().map_or_else(Vec::new, |runtime| runtime.list_gateway_faults()),
+            unregistered: runtime.as_ref().and_then(|runtime| runtime.faults.lock().registration),
+            traffic: runtime.as_ref().map(|runtime| runtime.metrics.traffic()).unwrap_or_default(),
+            registered: wants_registration.then(|| runtime.is_some_and(|runtime| runtime.registered.lock().is_some())),
         }
     }
 }
@@ -488,22 +491,23 @@ impl TrunkRuntime {
 
     /// Gateways whose last attempt failed, with the cause. A gateway that is down with no recorded cause is reported as
     /// silent.
-    fn troubled(&self) -> Vec<(Arc<str>, TrunkFault)> {
-        let (gateways, troubles) = (self.gateways.lock(), self.troubles.lock());
-        let trouble = |gateway: &gateway::Gateway| {
+    fn list_gateway_faults(&self) -> Vec<(Arc<str>, TrunkFault)> {
+        let gateways = self.gateways.lock();
+        let faults = self.faults.lock();
+        let fault = |gateway: &gateway::Gateway| {
             let silent = (gateway.state() == gateway::GatewayState::Down).then_some(TrunkFault::Silent);
-            Some((Arc::clone(&gateway.row().address), troubles.of(&gateway.row().address).or(silent)?))
+            Some((Arc::clone(&gateway.row().address), faults.gateway_fault(&gateway.row().address).or(silent)?))
         };
-        gateways.gateways().iter().filter_map(trouble).collect()
+        gateways.gateways().iter().filter_map(fault).collect()
     }
 }
 
-fn configure(gate: &TrunkRuntime, trunk: &Trunk) {
+fn configure_gateways(runtime: &TrunkRuntime, trunk: &Trunk) {
     let rows = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);
-    gate.gateways.lock().reconfigure(rows, supervise::now().mono, fastrand(trunk));
+    runtime.gateways.lock().reconfigure(rows, supervise::now().mono, ping_seed(trunk));
 }
 
 /// Derives a seed from the trunk's name, to spread the first OPTIONS pings of many trunks over a second.
-fn fastrand(trunk: &Trunk) -> u64 {
+fn ping_seed(trunk: &Trunk) -> u64 {
     trunk.name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }

@@ -83,7 +83,7 @@ impl UplinkObservations {
         }
     }
 
-    const fn uplink(&mut self, plane: ProbeSourcePorts) -> &mut Uplink {
+    const fn uplink_of_plane(&mut self, plane: ProbeSourcePorts) -> &mut Uplink {
         match plane {
             ProbeSourcePorts::Sip => &mut self.sip,
             ProbeSourcePorts::Media => &mut self.media,
@@ -91,7 +91,7 @@ impl UplinkObservations {
     }
 
     /// Updates [`Self::health`], and returns whether it has changed.
-    fn conclude(&mut self, now: Instant) -> bool {
+    fn update_health(&mut self, now: Instant) -> bool {
         let health = UplinkHealth {
             is_lost: self.sip.is_lost() || self.media.is_lost(),
             is_unreachable: self.sip.is_unreachable() && now.since(self.traffic_at) >= SILENCE_BEFORE_UPLINK_CHECK,
@@ -118,30 +118,30 @@ impl UplinkObservations {
 }
 
 impl UplinkHealth {
-    fn publish(self) {
+    fn publish_metrics(self) {
         metrics::gauge!("tandem_uplink_lost").set(f64::from(u8::from(self.is_lost)));
         metrics::gauge!("tandem_starved").set(f64::from(u8::from(self.is_starved)));
     }
 }
 
 /// Monitors this node until it stops. A standalone node and a witness have no calls to hand over.
-pub(crate) fn service(here: &Arc<Calls>, data_dir: &Path, is_witness: bool) -> ServiceSpec {
-    UplinkHealth::default().publish();
+pub(crate) fn monitor_service(calls: &Arc<Calls>, data_dir: &Path, is_witness: bool) -> ServiceSpec {
+    UplinkHealth::default().publish_metrics();
     let observed = Mutex::new(UplinkObservations::new(supervise::now().mono));
     // The observations and `is_own_drain` survive a panic, because the node would otherwise stay drained.
-    let monitor = UplinkMonitor { here: Arc::clone(here), observed, reported: Notify::new() };
+    let monitor = UplinkMonitor { calls: Arc::clone(calls), observed, reported: Notify::new() };
     ServiceSpec::new("uplink", (monitor, data_dir.to_owned(), is_witness, false), |mut state| async move {
         let (monitor, data_dir, is_witness, is_own_drain) = &mut *state;
         let monitor = &*monitor;
-        if monitor.here.cluster.mesh().is_some() && !*is_witness {
+        if monitor.calls.cluster.mesh().is_some() && !*is_witness {
             let drain = monitor.drain_while_unfit(data_dir, is_own_drain);
-            tokio::join!(biased; monitor.observe(), monitor.watch_sip(), monitor.watch_media(), monitor.report(), drain);
+            tokio::join!(biased; monitor.sample_periodically(), monitor.watch_sip(), monitor.watch_media(), monitor.send_reports(), drain);
         }
     })
 }
 
 struct UplinkMonitor {
-    here: Arc<Calls>,
+    calls: Arc<Calls>,
     observed: Mutex<UplinkObservations>,
     /// Signalled after each report, so that a drain starts only when the other nodes know its reason.
     reported: Notify,
@@ -149,36 +149,43 @@ struct UplinkMonitor {
 
 impl UplinkMonitor {
     /// Samples the traffic, and measures how late it gets to do so.
-    async fn observe(&self) {
+    async fn sample_periodically(&self) {
         let mut resign_at = Instant::ORIGIN;
         loop {
-            let (began, pause) = (supervise::now().mono, supervise::until_tick(UPLINK_MONITOR_TICK));
+            let began = supervise::now().mono;
+            let pause = supervise::until_tick(UPLINK_MONITOR_TICK);
             sleep(pause).await;
-            self.update(|it, now| it.starvation.handle_timer(now, pause, now.since(began)));
-            self.sample();
+            self.update_observations(|it, now| it.starvation.handle_timer(now, pause, now.since(began)));
+            self.sample_traffic();
             let is_starved = self.observed.lock().health.is_starved;
-            if let Some(mesh) = self.here.cluster.mesh().filter(|_| is_starved && began >= resign_at) {
+            if let Some(mesh) = self.calls.cluster.mesh()
+                && is_starved
+                && began >= resign_at
+            {
                 resign_at = began + STARVED_LEADER_RESIGN_INTERVAL;
-                mesh.resign(self.relief(false));
+                mesh.resign(self.relieving_nodes(false));
             }
         }
     }
 
-    fn update<R>(&self, change: impl FnOnce(&mut UplinkObservations, Instant) -> R) -> R {
-        let (now, mut observed) = (supervise::now().mono, self.observed.lock());
+    fn update_observations<R>(&self, change: impl FnOnce(&mut UplinkObservations, Instant) -> R) -> R {
+        let now = supervise::now().mono;
+        let mut observed = self.observed.lock();
         let result = change(&mut observed, now);
-        if observed.conclude(now) {
-            observed.health.publish();
-            self.here.cluster.reach.changed.notify_one();
+        if observed.update_health(now) {
+            observed.health.publish_metrics();
+            self.calls.cluster.reachability.changed.notify_one();
         }
         result
     }
 
     /// Records the SIP and media that have arrived since the last sample.
-    fn sample(&self) {
-        let (reach, gauges) = (&self.here.cluster.reach, self.here.effects.media.relay.gauges());
-        let ((has_sip, senders), is_answered) = (reach.take_heard(), reach.take_answered());
-        self.update(|it, now| {
+    fn sample_traffic(&self) {
+        let reach = &self.calls.cluster.reachability;
+        let gauges = self.calls.effects.media.relay.gauges();
+        let (has_sip, senders) = reach.take_received_sip();
+        let is_answered = reach.take_response_seen();
+        self.update_observations(|it, now| {
             for flow in senders.into_iter().filter(|flow| !flow.transport.is_reliable()) {
                 it.recent.retain(|address| *address != flow.remote);
                 it.recent.push_front(flow.remote);
@@ -202,16 +209,18 @@ impl UplinkMonitor {
     }
 
     /// The other nodes in service that can probe SIP peers on this node's behalf.
-    fn others(&self) -> Vec<NodeId> {
-        let cluster = &self.here.cluster;
-        let is_fit =
-            |node: &NodeId| *node != cluster.me() && cluster.reach.report_matches(*node, |report| !report.is_lost);
-        cluster.in_service().into_iter().filter(is_fit).collect()
+    fn probing_nodes(&self) -> Vec<NodeId> {
+        let cluster = &self.calls.cluster;
+        let is_fit = |node: &NodeId| {
+            *node != cluster.own_node_id() && cluster.reachability.report_matches(*node, |report| !report.is_lost)
+        };
+        cluster.nodes_in_service().into_iter().filter(is_fit).collect()
     }
 
-    /// Those of [`Self::others`] that can probe from a media port.
-    fn upgraded_others(&self) -> Vec<NodeId> {
-        let (mut nodes, replicated) = (self.others(), self.here.cluster.replicated());
+    /// Those of [`Self::probing_nodes`] that can probe from a media port.
+    fn nodes_with_media_probes(&self) -> Vec<NodeId> {
+        let mut nodes = self.probing_nodes();
+        let replicated = self.calls.cluster.replicated_state();
         nodes.retain(|node| {
             replicated.member(*node).is_some_and(|member| member.protocol >= NODE_HEALTH_REPORT_PROTOCOL)
         });
@@ -220,23 +229,26 @@ impl UplinkMonitor {
 
     /// The nodes that can relieve this one if it is starved. A drain starts only towards a node without any recent
     /// stall, because nodes that share a machine starve at slightly different times.
-    fn relief(&self, has_started: bool) -> Vec<NodeId> {
+    fn relieving_nodes(&self, has_started: bool) -> Vec<NodeId> {
         let is_fit =
             |report: &NodeReachabilityReport| !report.is_lost && !report.is_starved && (has_started || !report.is_slow);
-        let (cluster, replicated) = (&self.here.cluster, self.here.cluster.replicated());
+        let cluster = &self.calls.cluster;
+        let replicated = self.calls.cluster.replicated_state();
         // A starved node's own view of its links is unreliable, so a recent report has to do.
         let members =
             replicated.members().values().filter(|it| it.carries() && it.protocol >= NODE_HEALTH_REPORT_PROTOCOL);
-        let others = members.map(|member| member.id).filter(|node| *node != cluster.me());
-        others.filter(|node| cluster.reach.report_matches(*node, is_fit)).collect()
+        let others = members.map(|member| member.id).filter(|node| *node != cluster.own_node_id());
+        others.filter(|node| cluster.reachability.report_matches(*node, is_fit)).collect()
     }
 
-    fn describe(&self, now: Instant) -> NodeReachabilityReport {
-        let here = &*self.here;
-        let (trunks, has_calls) = (&here.effects.trunks, here.directory.some(1).len() == 1);
-        let (view, mut observed) = (trunks.view(), self.observed.lock());
+    fn build_report(&self, now: Instant) -> NodeReachabilityReport {
+        let calls = &*self.calls;
+        let trunks = &calls.effects.trunks;
+        let has_calls = calls.directory.list_up_to(1).len() == 1;
+        let view = trunks.view();
+        let mut observed = self.observed.lock();
         if observed.sip.is_up() {
-            observed.pinged = if has_calls { trunks.pinged() } else { Vec::new() };
+            observed.pinged = if has_calls { trunks.responding_gateways() } else { Vec::new() };
         }
         let UplinkHealth { is_lost, is_unreachable, is_starved } = observed.health;
         let has_lost_only_sip = observed.sip.is_unreachable() && !is_unreachable;
@@ -247,31 +259,32 @@ impl UplinkMonitor {
         let has_only_media = now < observed.sip_drain_until
             && !is_unreachable
             && observed.media.quiet(now) < SILENCE_BEFORE_UPLINK_CHECK;
-        here.cluster.reach.has_only_media.store(has_only_media, Ordering::Relaxed);
+        calls.cluster.reachability.has_only_media.store(has_only_media, Ordering::Relaxed);
         let quiet = if has_lost_only_sip { observed.sip.quiet(now) } else { now.since(observed.traffic_at) };
-        let is_here = |call| here.takeover.may_have(call) || here.directory.find(call).is_some();
+        let is_here = |call| calls.takeover.may_take_over(call) || calls.directory.find_call(call).is_some();
         NodeReachabilityReport {
             is_lost,
             is_unreachable,
             quiet_ms: u32::try_from(quiet.as_millis()).unwrap_or(u32::MAX),
             has_calls,
-            has_guests: here.cluster.reach.has_guests(is_here),
-            unreachable: trunks.unreachable(now),
+            has_guests: calls.cluster.reachability.has_guest_calls(is_here),
+            unreachable: trunks.unreachable_trunks(now),
             partners: observed.recent.iter().copied().filter(|it| !view.trunks_from(it.ip()).is_empty()).collect(),
-            is_full: here.effects.media.is_full(),
+            is_full: calls.effects.media.is_full(),
             is_slow: observed.starvation.is_slow(),
             is_starved,
             registrar_penalties: trunks.registrar_penalties(),
         }
     }
 
-    async fn report(&self) {
-        let (cluster, trunks) = (&self.here.cluster, &self.here.effects.trunks);
+    async fn send_reports(&self) {
+        let cluster = &self.calls.cluster;
+        let trunks = &self.calls.effects.trunks;
         let mut sent: Option<(Instant, NodeReachabilityReport)> = None;
         loop {
             let now = supervise::now().mono;
-            let report = self.describe(now);
-            let is_large = cluster.replicated().members().len() > mesh::timing::LARGE_CLUSTER_THRESHOLD;
+            let report = self.build_report(now);
+            let is_large = cluster.replicated_state().members().len() > mesh::timing::LARGE_CLUSTER_THRESHOLD;
             let is_known = sent.as_ref().is_some_and(|(at, last)| {
                 now.since(*at) + REACHABILITY_REPORT_INTERVAL / 2 < REACHABILITY_REPEAT_INTERVAL
                     && report.is_routine_after(last)
@@ -280,37 +293,40 @@ impl UplinkMonitor {
                 trunks.send_report(&report);
                 sent = Some((now, report.clone()));
             }
-            trunks.store_report(cluster.me(), report);
+            trunks.store_report(cluster.own_node_id(), report);
             self.reported.notify_one();
             let _ =
-                timeout(supervise::until_tick(REACHABILITY_REPORT_INTERVAL), cluster.reach.changed.notified()).await;
+                timeout(supervise::until_tick(REACHABILITY_REPORT_INTERVAL), cluster.reachability.changed.notified())
+                    .await;
         }
     }
 
     /// Drains the node while it has no uplink or is starved. Compares the wanted with the actual state on every tick,
     /// because rejoining the cluster may end a drain.
     async fn drain_while_unfit(&self, data_dir: &Path, is_own_drain: &mut bool) {
-        let (here, cluster) = (&*self.here, &self.here.cluster);
+        let calls = &*self.calls;
+        let cluster = &self.calls.cluster;
         loop {
             let _ = timeout(supervise::until_tick(UPLINK_MONITOR_TICK), self.reported.notified()).await;
-            if here.stopping.load(Ordering::Relaxed) {
+            if calls.is_stopping.load(Ordering::Relaxed) {
                 return;
             }
-            let (me, replicated) = (cluster.me(), cluster.replicated());
+            let me = cluster.own_node_id();
+            let replicated = cluster.replicated_state();
             // Never drain the last node in service: its uplink may come back, and no other node could take the calls.
             let has_others = replicated.members().values().any(|member| member.id != me && member.carries());
-            let is_starved = self.observed.lock().health.is_starved && !self.relief(*is_own_drain).is_empty();
+            let is_starved = self.observed.lock().health.is_starved && !self.relieving_nodes(*is_own_drain).is_empty();
             let is_wanted = is_starved || cluster.has_lost_uplink() && has_others;
             // A starved node's lease has often just expired when it gets to run.
             let has_quorum = is_starved || cluster.holds_lease(supervise::now().mono);
-            if cluster.reach.is_kept_drained.swap(false, Ordering::Relaxed) && std::mem::take(is_own_drain) {
+            if cluster.reachability.is_kept_drained.swap(false, Ordering::Relaxed) && std::mem::take(is_own_drain) {
                 shutdown::keep_drained(data_dir).await;
-            } else if is_wanted && !shutdown::is_draining(here) && has_quorum {
+            } else if is_wanted && !shutdown::is_draining(calls) && has_quorum {
                 // Set this first, because a request that times out may still be committed.
                 *is_own_drain = true;
-                shutdown::begin(here, data_dir).await;
-            } else if !is_wanted && *is_own_drain && here.effects.records.stores() {
-                shutdown::end_drain(here, data_dir).await;
+                shutdown::mark_draining(calls, data_dir).await;
+            } else if !is_wanted && *is_own_drain && calls.effects.records.can_store_new_call() {
+                shutdown::end_drain(calls, data_dir).await;
                 *is_own_drain = false;
             }
         }

@@ -11,9 +11,9 @@ use crate::core::transactions::RequestPurpose;
 use crate::effect::{CheckpointKind, Effect, SIDES};
 use crate::record::{CDR_REASON_ENDED_ELSEWHERE, CDR_REASON_ENDED_WHILE_DOWN, CdrOperation};
 use crate::records::answered::ConnectedCall;
-use crate::records::audio_presence::SILENT_PARTY_PROBE_INTERVAL;
+use crate::records::audio_presence::{AudioPresenceWatch, SILENT_PARTY_PROBE_INTERVAL};
 use crate::setup::caller_probe;
-use crate::takeover::ago;
+use crate::takeover::time_before;
 use primitives::clock::{Instant, Now};
 use std::time::Duration;
 
@@ -35,10 +35,22 @@ pub enum NodeConnectivity {
 
 impl ConnectedCall {
     /// Ends the open rows at the last audio, with a reason that tells whether that is proved.
-    fn stop_rows(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-        let (now, is_proved) = self.audio_watch().map_or((env.now, false), |watch| (watch.last, watch.is_proved));
+    fn stop_billed_time(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+        let (now, is_proved) =
+            self.audio_watch().map_or((context.now, false), |watch| (watch.last_present, watch.is_proved));
         let reason = if is_proved { CDR_REASON_ENDED_WHILE_DOWN } else { CDR_REASON_ENDED_ELSEWHERE };
-        self.write_rows(core, &NodeContextWithTime { now, ..*env }, reason, CdrOperation::Revise);
+        self.write_rows(core, &NodeContextWithTime { now, ..*context }, reason, CdrOperation::Revise);
+    }
+}
+
+impl AudioPresenceWatch {
+    /// For how long each side has been `quiet`, without the time in which this node was still waiting for its audio.
+    fn absence_of_parties(&self, now: Instant, quiet: [Option<Duration>; 2]) -> [Option<Duration>; 2] {
+        SIDES.map(|side| {
+            let quiet = quiet[side.index()]?;
+            let listens_until = self.listens_until[side.index()];
+            if now < listens_until { Some(Duration::ZERO) } else { Some(quiet.min(now.since(listens_until))) }
+        })
     }
 }
 
@@ -51,7 +63,8 @@ impl Call {
         quiet: [Option<Duration>; 2],
         node: NodeConnectivity,
     ) {
-        if let Some(moving) = &mut self.moving {
+        self.core.takeover.is_in_partition = node != NodeConnectivity::Whole;
+        if let Some(moving) = &mut self.takeover_progress {
             if quiet.iter().all(|quiet| quiet.is_some_and(|quiet| quiet < MAX_LIVE_AUDIO_PACKET_AGE)) {
                 moving.note_audio(now);
             }
@@ -60,42 +73,39 @@ impl Call {
                 return;
             }
         }
-        let (core, env) = (&mut self.core, &NodeContextWithTime::new(cx, now));
+        let core = &mut self.core;
+        let context = &NodeContextWithTime::new(cx, now);
         if core.end.has_run_dry {
             return;
         }
-        let Some(call) = self.state.answered_mut() else { return };
-        core.take_room();
-        let is_remote = |side| core.leg(side).is_some_and(|leg| !leg.gone && !leg.is_local() && !core.is_linked(side));
+        let Some(call) = self.state.answered_call_mut() else { return };
+        core.borrow_effect_buffer();
+        let is_remote =
+            |side| core.leg(side).is_some_and(|leg| !leg.has_hung_up && !leg.is_local() && !core.is_linked(side));
         let watch = call.audio_watch_mut();
         // A party may be cut off before its first packet.
-        let unheard = Some(now.mono.since(*watch.began.get_or_insert(now.mono))).filter(|_| quiet != [None; 2]);
-        let (has_both, quiet) = (
-            SIDES.into_iter().all(|side| quiet[side.index()].is_some() || !is_remote(side)),
-            SIDES.map(|side| quiet[side.index()].or(unheard).filter(|_| is_remote(side))),
-        );
-        let absent = [0, 1].map(|at| {
-            quiet[at].map(|quiet| {
-                if now.mono < watch.listens_until[at] {
-                    Duration::ZERO
-                } else {
-                    quiet.min(now.mono.since(watch.listens_until[at]))
-                }
-            })
-        });
+        let watched_for = now.mono.since(*watch.began.get_or_insert(now.mono));
+        let unheard = if quiet == [None; 2] { None } else { Some(watched_for) };
+        let has_both = SIDES.into_iter().all(|side| quiet[side.index()].is_some() || !is_remote(side));
+        let quiet = SIDES.map(|side| if is_remote(side) { quiet[side.index()].or(unheard) } else { None });
+        let absent = watch.absence_of_parties(now.mono, quiet);
         let longest = absent.into_iter().flatten().max();
         let was_interrupted = watch.is_interrupted;
         watch.is_interrupted =
             longest >= Some(if was_interrupted { MAX_LIVE_AUDIO_PACKET_AGE } else { AUDIO_INTERRUPTION_THRESHOLD });
         if !(was_interrupted && watch.is_interrupted) {
-            watch.last = ago(now, longest.unwrap_or_default());
+            watch.last_present = time_before(now, longest.unwrap_or_default());
         }
         watch.is_proved =
             longest.is_some_and(|longest| watch.is_proved || has_both && longest < MAX_LIVE_AUDIO_PACKET_AGE);
         // A plain relay that receives nothing also sends nothing, so it need not know where the parties are.
         let is_idle =
             quiet.iter().all(|quiet| *quiet >= Some(AUDIO_INTERRUPTION_THRESHOLD)) && core.media.services.is_none();
-        let is_probing = core.tx.clients.iter().any(|it| it.purpose == RequestPurpose::StillWaits && it.is_needed());
+        let is_probing = core
+            .transactions
+            .clients
+            .iter()
+            .any(|it| it.purpose == RequestPurpose::StillWaits && it.awaits_final_response());
         if watch.is_interrupted
             && (node != NodeConnectivity::CutOff || !is_idle)
             && !is_probing
@@ -104,8 +114,8 @@ impl Call {
             watch.next_probe = now.mono + SILENT_PARTY_PROBE_INTERVAL;
             for side in SIDES.into_iter().filter(|side| absent[side.index()] >= Some(MAX_LIVE_AUDIO_PACKET_AGE)) {
                 // A caller that has missed the 200 may not know the dialog yet.
-                if core.tx.unacknowledged(side).is_none() {
-                    watch.probes[side.index()] = caller_probe::ask_in(core, env, side, 0);
+                if core.transactions.unacknowledged_answer(side).is_none() {
+                    watch.probes[side.index()] = caller_probe::probe_dialog(core, context, side, 0);
                 }
             }
         }
@@ -116,12 +126,12 @@ impl Call {
         watch.is_superseded = watch.has_moved_party && !has_party;
         let has_changed = was_interrupted != is_interrupted;
         match (has_changed, is_interrupted) {
-            (true, true) => call.stop_rows(core, env),
-            (true, false) => call.write_rows(core, env, "", CdrOperation::Revise),
+            (true, true) => call.stop_billed_time(core, context),
+            (true, false) => call.write_rows(core, context, "", CdrOperation::Revise),
             (false, _) => {}
         }
         // A node that takes the call over must stop at the same time.
-        core.out.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
+        core.effects.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
         if node == NodeConnectivity::Whole && !is_interrupted {
             call.early_end.iter_mut().for_each(|end| end.audio = None);
         }
@@ -132,22 +142,22 @@ impl Call {
         let is_relayed = self.is_relayed();
         if let Some(watch) = self
             .state
-            .answered_mut()
+            .answered_call_mut()
             .filter(|call| is_relayed && call.answered <= began)
             .map(ConnectedCall::audio_watch_mut)
             && !std::mem::replace(&mut watch.is_interrupted, true)
         {
-            watch.last = ago(now, now.mono.since(began));
+            watch.last_present = time_before(now, now.mono.since(began));
             // The lease may have expired meanwhile.
             self.note_lost_lease();
             self.stop_billing(cx, now);
-            self.core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+            self.core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
     }
 
     /// Takes the next revision of an open row ahead of the effects that wait, but never ahead of another CDR operation.
     pub fn poll_row_revision(&mut self) -> Option<Effect> {
-        let effects = &mut self.core.out;
+        let effects = &mut self.core.effects;
         let next = effects.iter().position(|effect| matches!(effect, Effect::Record(_)))?;
         if matches!(effects[next], Effect::Record(CdrOperation::Revise(_))) { effects.remove(next) } else { None }
     }
@@ -155,13 +165,13 @@ impl Call {
     /// Whether the call needs further reports for [`Self::watch_audio`].
     #[must_use]
     pub fn watches_audio(&self) -> bool {
-        self.moving.is_some() || self.state.answered().and_then(ConnectedCall::audio_watch).is_some()
+        self.takeover_progress.is_some() || self.state.answered_call().and_then(ConnectedCall::audio_watch).is_some()
     }
 
     /// Whether this node relays the answered call, and has seen no interruption of its audio.
     #[must_use]
     pub fn carries_audio(&self) -> bool {
-        let Some(call) = self.state.answered() else { return false };
+        let Some(call) = self.state.answered_call() else { return false };
         let is_interrupted = call.audio_watch().is_some_and(|watch| watch.is_interrupted);
         self.is_relayed() && !is_interrupted
     }
@@ -169,14 +179,17 @@ impl Call {
     /// Whether the parties have shown that another node has taken the call over for good.
     #[must_use]
     pub fn is_superseded(&self) -> bool {
-        let Some(watch) = self.state.answered().and_then(ConnectedCall::audio_watch) else { return false };
-        watch.is_superseded || (watch.has_moved_party && !self.can_go_back())
+        let Some(watch) = self.state.answered_call().and_then(ConnectedCall::audio_watch) else { return false };
+        watch.is_superseded || (watch.has_moved_party && !self.can_be_given_back())
     }
 
     /// Ends the open rows at the last audio, because this node may have lost the call.
     pub fn stop_billing(&mut self, cx: &NodeContext<'_>, now: Now) {
-        if let Some(call) = self.state.answered().filter(|_| self.moving.is_none() && !self.core.end.has_run_dry) {
-            call.stop_rows(&mut self.core, &NodeContextWithTime::new(cx, now));
+        if let Some(call) = self.state.answered_call()
+            && self.takeover_progress.is_none()
+            && !self.core.end.has_run_dry
+        {
+            call.stop_billed_time(&mut self.core, &NodeContextWithTime::new(cx, now));
         }
     }
 }

@@ -37,24 +37,27 @@ pub type BlfUsers = SmallVec<[BlfUser; 2]>;
 impl Call {
     /// The SIP users in this call. Trunks are not included.
     #[must_use]
-    pub fn lines(&self) -> BlfUsers {
+    pub fn blf_users(&self) -> BlfUsers {
         let of = |party: &TrunkOrUser, engaged| Some(BlfUser { user: party.user_name()?, engaged, pickup: None });
         let rings = |attempt: &CallAttempt| {
-            let line = of(&attempt.callee(), BlfUserState::Rings).filter(|_| attempt.ringing.is_some())?;
+            attempt.ringing?;
+            let line = of(&attempt.callee(), BlfUserState::Rings)?;
             Some(BlfUser { pickup: Some([attempt.call_id.clone(), attempt.tag.clone()]), ..line })
         };
         // The phone of a placed call's user is not involved.
-        let caller = self.core.caller.iter().filter(|_| !self.core.is_placed());
+        let caller = if self.core.is_placed_by_api() { None } else { self.core.caller.as_ref() };
+        let caller = caller.into_iter();
         let calls = caller.filter_map(|caller| of(&caller.source, BlfUserState::Calls));
-        let present =
-            SIDES.into_iter().filter(|side| self.core.leg(*side).is_some_and(|leg| !leg.gone && !leg.is_local()));
-        let talk = present.filter_map(|side| of(&self.core.party(side)?, BlfUserState::Talks));
+        let present = SIDES
+            .into_iter()
+            .filter(|side| self.core.leg(*side).is_some_and(|leg| !leg.has_hung_up && !leg.is_local()));
+        let talk = present.filter_map(|side| of(&self.core.party_on_side(side)?, BlfUserState::Talks));
         match &self.state {
             State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => BlfUsers::new(),
             State::Admitting(_) | State::Announcing(_) => calls.collect(),
-            State::Calling(state) => calls.chain(state.dialling.attempts().filter_map(rings)).collect(),
+            State::Calling(state) => calls.chain(state.dialler.current_attempts().filter_map(rings)).collect(),
             State::Answering(_) | State::Connected(_) => talk.collect(),
-            State::Transferring(state) => talk.chain(state.attempts().filter_map(rings)).collect(),
+            State::Transferring(state) => talk.chain(state.dialled_attempts().filter_map(rings)).collect(),
         }
     }
 }

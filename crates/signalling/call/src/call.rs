@@ -15,7 +15,6 @@ use crate::record::{
     CDR_REASON_ENDED_ELSEWHERE, CDR_REASON_FRAUD_CONTROL, CDR_REASON_NO_CREDIT, CDR_REASON_UNDECRYPTABLE_MEDIA,
     CdrOperation, EndedBy,
 };
-use crate::records::answered::ConnectedCall;
 use crate::records::audio::AudioReportParties;
 use crate::records::charging::EndCause;
 use crate::records::linked_calls;
@@ -24,12 +23,13 @@ use crate::takeover::answered_call::TakeoverProgress;
 use crate::takeover::checkpoint::{self, Checkpoint};
 use crate::takeover::format::Snapshot;
 use crate::takeover::linked_silence;
-use crate::takeover::restore::restore;
+use crate::takeover::restore::restore_call;
 use crate::takeover::undo::{InterruptedOperations, RestoreLocation};
-use crate::takeover::{ago, restart_setup};
+use crate::takeover::{restart_setup, time_before};
 use crate::{bridge, receive, siprec, steps};
 use ledger::credit::{Money, book_of};
 use primitives::clock::{Instant, Now};
+use sip::{q850, status};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,17 +39,22 @@ pub struct Call {
     pub(crate) core: CommonState,
     pub(crate) state: State,
     /// Progress of the re-INVITEs that move both legs to this node after a takeover. Only set in [`State::Connected`].
-    pub(crate) moving: Option<Box<TakeoverProgress>>,
+    pub(crate) takeover_progress: Option<Box<TakeoverProgress>>,
     /// The requests and transfers that were in progress at the checkpoint, which the restored call still has to roll
     /// back.
-    pub(crate) undone: Option<Box<InterruptedOperations>>,
+    pub(crate) interrupted_operations: Option<Box<InterruptedOperations>>,
 }
 
 impl Call {
     /// Creates a call in its initial state. `seed` determines all its random values.
     #[must_use]
     pub fn new(id: CallId, seed: u64, _now: Now) -> Self {
-        Self { core: CommonState::new(id, seed), state: State::Arriving, moving: None, undone: None }
+        Self {
+            core: CommonState::new(id, seed),
+            state: State::Arriving,
+            takeover_progress: None,
+            interrupted_operations: None,
+        }
     }
 
     /// Restores a call from the output of [`Self::checkpoint`]. Transactions are not restored: the side waiting for a
@@ -61,8 +66,9 @@ impl Call {
     /// # Errors
     /// Fails if the bytes are not a checkpoint, or are one of another version.
     pub fn restore(bytes: &[u8], age: Duration, cx: &NodeContext<'_>, now: Now) -> Result<Self, Error> {
-        let (core, state, undone) = restore(Snapshot::read(bytes)?, age, &NodeContextWithTime::new(cx, now));
-        Ok(Self { core, state, moving: None, undone })
+        let (core, state, interrupted) =
+            restore_call(Snapshot::decode(bytes)?, age, &NodeContextWithTime::new(cx, now));
+        Ok(Self { core, state, takeover_progress: None, interrupted_operations: interrupted })
     }
 
     /// The call's ID.
@@ -71,138 +77,166 @@ impl Call {
         self.core.id
     }
 
-    /// Whether one of the effects that have not been polled yet [dials](Effect::dials).
+    /// Whether one of the effects that have not been polled yet [dials](Effect::sends_initial_invite).
     #[must_use]
     pub fn has_queued_dial(&self) -> bool {
-        self.core.out.iter().any(Effect::dials)
+        self.core.effects.iter().any(Effect::sends_initial_invite)
     }
 
     /// Processes one input.
     pub fn handle_input(&mut self, cx: &NodeContext<'_>, now: Now, input: Input) {
-        let env = NodeContextWithTime::new(cx, now);
-        self.core.take_room();
-        self.take_back(&env);
+        let context = NodeContextWithTime::new(cx, now);
+        self.core.borrow_effect_buffer();
+        self.roll_back_interrupted_operations(&context);
+        let event = self.apply_input(&context, input);
+        self.process_events(&context, event);
+    }
+
+    /// Applies an input to the call's common state, and returns the event for its state machine, if any.
+    fn apply_input(&mut self, context: &NodeContextWithTime<'_>, input: Input) -> Option<StateMachineEvent> {
         let core = &mut self.core;
         let mut event = None;
         match input {
-            Input::Message { message, flow } => {
-                event = receive::receive(core, &env, message, &flow).and_then(|event| core.make_room(&env, event));
-            }
+            Input::Message { message, flow } => event = self.on_sip_message(context, message, &flow),
             Input::Admitted(result) => {
-                core.resources.admitted(result.is_ok());
+                core.resources.on_ingress_channel_result(result.is_ok());
                 event = Some(StateMachineEvent::Admitted(result));
             }
             Input::DeliveryChecked(original) => event = Some(StateMachineEvent::DeliveryChecked(original)),
             Input::Replied { id, reply } => event = Some(StateMachineEvent::Replied(id, reply)),
             Input::EgressAcquired { attempt, result } => {
-                let result = core.resources.on_acquired(&mut core.out, attempt, result);
+                let result = core.resources.on_egress_channel_result(&mut core.effects, attempt, result);
                 event = result.map(|result| StateMachineEvent::EgressAcquired { attempt, result });
             }
             Input::AttemptReservations { attempt, totals } => self.on_attempt_reservations(attempt, &totals),
-            Input::Reserved { attempt, account, total } => self.on_reserved(&env, attempt, &account, total),
+            Input::Reserved { attempt, account, total } => self.on_credit_reserved(context, attempt, &account, total),
             Input::Anchored(ports) => {
-                core.resources.anchored(ports.is_some());
-                event = core.room_made(&env, ports);
+                core.resources.on_relay_ports_result(ports.is_some());
+                event = core.on_ports_allocated(context, ports);
             }
-            Input::MediaSurvivesCrash(survives) => self.on_offload(survives),
-            Input::MediaGaps(gaps) => self.on_gaps(&env, gaps),
+            Input::MediaSurvivesCrash(survives) => self.on_kernel_offload(survives),
+            Input::MediaGaps(gaps) => self.on_audio_gaps(context, gaps),
             Input::MediaMeasured(stats) if matches!(self.state, State::Transferring(_)) && stats.has_packets() => {
-                core.audio.get_or_insert_default().measured = Some(stats);
+                core.audio.get_or_insert_default().stats_at_transfer = Some(stats);
             }
-            Input::MediaMissing => event = self.restart_media(&env, None),
+            Input::MediaMissing => event = self.restart_media(context, None),
             Input::MediaUnreadable(_) => event = self.on_undecryptable(),
-            Input::MediaSilent { quiet } => event = Some(StateMachineEvent::MediaSilent { since: ago(env.now, quiet) }),
+            Input::MediaSilent { quiet } => {
+                event = Some(StateMachineEvent::MediaSilent { since: time_before(context.now, quiet) })
+            }
             Input::MediaFreed(stats) => {
-                core.resources.freed();
+                core.resources.on_media_freed();
                 event = Some(StateMachineEvent::MediaFreed(stats));
             }
             Input::MediaSecured { side, stream, ours, theirs } => {
-                let has_changed = core.media.note_keys(side, stream, [ours, theirs]);
-                core.out.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
+                let has_changed = core.media.note_dtls_keys(side, stream, [ours, theirs]);
+                core.effects.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
             }
-            Input::MediaRenews { side, .. } => event = self.renew_keys(side, now),
+            Input::MediaRenews { side, .. } => event = self.renew_keys(side, context.now),
             Input::MediaInsecure { reason, .. } => event = Some(StateMachineEvent::Hangup { reason }),
             Input::MediaProgress { side, stream, progress } => {
-                let has_changed = core.media.note_progress(side, stream, *progress);
-                core.out.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
+                let has_changed = core.media.note_srtp_indices(side, stream, *progress);
+                core.effects.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
             }
-            Input::MediaDigit { to, digit } => steps::on_digit(core, &env, to, digit),
+            Input::MediaDigit { to, digit } => steps::on_digit(core, context, to, digit),
             Input::PauseRecording(is_paused) => self.pause_recording(None, is_paused),
             Input::PauseAccountRecording { account, is_paused } => self.pause_recording(Some(&account), is_paused),
-            Input::Place(request) => self.state = placing::place(core, &env, *request),
+            Input::Place(request) => self.state = placing::place_call(core, context, *request),
             Input::Action(action) => self.add_action(*action),
-            Input::Bridge(it) if steps::action::on_admission(core, &env, &it) => {}
-            Input::Bridge(it) => {
-                event = bridge::on_report(core, &env, self.state.connected().filter(|_| self.moving.is_none()), *it);
-            }
-            Input::Visit(verdict) => steps::visit::on_verdict(core, &env, *verdict),
-            Input::FraudBlock => event = self.enforce(CDR_REASON_FRAUD_CONTROL),
+            Input::Bridge(report) => event = self.on_bridge_report(context, *report),
+            Input::Visit(verdict) => steps::visit::on_verdict(core, context, *verdict),
+            Input::FraudBlock => event = self.end_unless_emergency(CDR_REASON_FRAUD_CONTROL),
             Input::RecordingLost if core.media.is_recording_required() => {
-                event = self.enforce(CDR_REASON_RECORDING_FAILED)
+                event = self.end_unless_emergency(CDR_REASON_RECORDING_FAILED)
             }
             Input::RecordingLost | Input::MediaHeard(_) | Input::MediaMeasured(_) => {}
-            Input::Voicemail(it) => steps::voicemail::on_reply(core, &env, *it),
-            Input::Siprec(reply) => siprec::on_reply(core, &env, *reply),
-            Input::Stream { attempt, end } => steps::on_stream_end(core, &env, attempt, end),
-            Input::Unreachable { mark, tls } => receive::unreachable(core, &env, mark, tls),
-            Input::Returned { mark, flow } => core.on_return(mark, flow),
+            Input::Voicemail(reply) => steps::voicemail::on_reply(core, context, *reply),
+            Input::Siprec(reply) => siprec::on_reply(core, context, *reply),
+            Input::Stream { attempt, end } => steps::on_stream_end(core, context, attempt, end),
+            Input::Unreachable { mark, tls } => receive::on_transport_failure(core, context, mark, tls),
+            Input::Returned { mark, flow } => core.on_party_reregistered(mark, flow),
             Input::Hangup { reason } => event = Some(StateMachineEvent::Hangup { reason }),
         }
-        self.run(&env, event);
+        event
+    }
+
+    fn on_sip_message(
+        &mut self,
+        context: &NodeContextWithTime<'_>,
+        message: sip::Message,
+        flow: &sip::Flow,
+    ) -> Option<StateMachineEvent> {
+        let event = receive::receive_message(&mut self.core, context, message, flow)?;
+        self.core.allocate_ports_for_offer(context, event)
+    }
+
+    fn on_bridge_report(
+        &mut self,
+        context: &NodeContextWithTime<'_>,
+        report: (CallId, proto::BridgeReport),
+    ) -> Option<StateMachineEvent> {
+        if steps::action::on_admission(&mut self.core, context, &report) {
+            return None;
+        }
+        let stable_call = if self.takeover_progress.is_none() { self.state.connected_call() } else { None };
+        bridge::on_report(&mut self.core, context, stable_call, report)
     }
 
     fn on_attempt_reservations(&mut self, attempt: u32, totals: &[(Arc<str>, Money)]) {
-        let (core, Some(call)) = (&mut self.core, self.state.answered_mut()) else { return };
+        let Some(call) = self.state.answered_call_mut() else { return };
+        let core = &mut self.core;
         call.note_attempt_reservations(attempt, totals);
         let replicates_all = |effect: &Effect| {
             matches!(effect, Effect::Checkpoint(CheckpointKind::Answered | CheckpointKind::SessionChanged))
         };
-        if !core.out.iter().any(replicates_all) {
-            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+        if !core.effects.iter().any(replicates_all) {
+            core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
     }
 
-    fn on_reserved(&mut self, env: &NodeContextWithTime<'_>, attempt: u32, account: &str, total: Money) {
-        let (core, Some(call)) = (&mut self.core, self.state.answered_mut()) else { return };
+    fn on_credit_reserved(&mut self, context: &NodeContextWithTime<'_>, attempt: u32, account: &str, total: Money) {
+        let Some(call) = self.state.answered_call_mut() else { return };
+        let core = &mut self.core;
         let is_running_dry =
-            core.media.services.is_some() && call.is_running_dry(env.now.mono, attempt, account, total);
-        if call.reserved(env.now.mono, attempt, account, total) {
+            core.media.services.is_some() && call.is_credit_running_out(context.now.mono, attempt, account, total);
+        if call.set_reserved_credit(context.now.mono, attempt, account, total) {
             // Replicate the reservation, so that a node that takes over reserves the same amount.
-            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+            core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         if is_running_dry {
-            let pays = |side: &MediaSide| core.party(*side).is_some_and(|it| *it.account() == *book_of(account));
+            let pays =
+                |side: &MediaSide| core.party_on_side(*side).is_some_and(|it| *it.account_name() == *book_of(account));
             if let Some(payer) = [MediaSide::A, MediaSide::B].into_iter().find(pays) {
-                core.media.warn_of_low_balance(&mut core.out, env, payer);
+                core.media.warn_of_low_balance(&mut core.effects, context, payer);
             }
         }
     }
 
     fn add_action(&mut self, action: proto::CallAction) {
         if self.action_refusal().is_none() {
-            steps::action::add(&mut self.core, action);
+            steps::action::queue_action(&mut self.core, action);
         }
     }
 
     fn pause_recording(&mut self, account: Option<&str>, is_paused: bool) {
-        if self.state.connected().is_some() {
-            self.core.media.pause_recording(&mut self.core.out, account, is_paused);
+        if self.state.connected_call().is_some() {
+            self.core.media.pause_recording(&mut self.core.effects, account, is_paused);
         }
     }
 
     /// Ends the call for a rule that it breaks, unless it has since been transferred to an emergency number.
-    fn enforce(&self, reason: &'static str) -> Option<StateMachineEvent> {
+    fn end_unless_emergency(&self, reason: &'static str) -> Option<StateMachineEvent> {
         (!self.core.has_emergency_service()).then_some(StateMachineEvent::Hangup { reason })
     }
 
     /// A busy call does nothing, because the relay repeats its report.
     fn restart_media(
         &mut self,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         requester: Option<MediaSide>,
     ) -> Option<StateMachineEvent> {
-        (self.is_quiet() && self.is_ready()).then(|| {
-            self.moving = Some(TakeoverProgress::restart(&mut self.core, env, requester));
+        (self.is_ready_to_move() && self.is_ready_for_next_step()).then(|| {
+            self.takeover_progress = Some(TakeoverProgress::restart_media(&mut self.core, context, requester));
             StateMachineEvent::Timer
         })
     }
@@ -214,44 +248,48 @@ impl Call {
 
     /// Processes expired timers. Does nothing if none is due.
     pub fn handle_timeout(&mut self, cx: &NodeContext<'_>, now: Now) {
-        let env = NodeContextWithTime::new(cx, now);
-        self.core.take_room();
-        self.take_back(&env);
-        receive::tick(&mut self.core, &env);
-        let event = if self.pay(&env) {
+        let context = NodeContextWithTime::new(cx, now);
+        self.core.borrow_effect_buffer();
+        self.roll_back_interrupted_operations(&context);
+        receive::run_transaction_timers(&mut self.core, &context);
+        let event = if self.renew_credit(&context) {
             StateMachineEvent::Hangup { reason: CDR_REASON_NO_CREDIT }
         } else {
             StateMachineEvent::Timer
         };
-        self.run(&env, Some(event));
+        self.process_events(&context, Some(event));
     }
 
     /// Reserves more credit when due, and returns whether credit is exhausted. In that case media is stopped and the
     /// CDR records the end time, so charging ends even if this node has no lease and cannot send BYE.
-    fn pay(&mut self, env: &NodeContextWithTime<'_>) -> bool {
-        let (core, state) = (&mut self.core, &mut self.state);
-        let Some(call) = state.answered_mut().filter(|_| !core.end.has_run_dry) else { return false };
-        if core.has_emergency_service() {
-            call.postpone_limits(env.now.mono);
-        }
-        core.end.has_run_dry = call.pay(core, env);
+    fn renew_credit(&mut self, context: &NodeContextWithTime<'_>) -> bool {
+        let core = &mut self.core;
+        let state = &mut self.state;
         if core.end.has_run_dry {
-            let ending = EndCause::new(200, 16, EndedBy::Switch, CDR_REASON_NO_CREDIT);
-            ClearingState::note_end(core, env, call, None, &ending);
-            core.resources.free_media(&mut core.out);
-            SIDES.into_iter().for_each(|side| linked_silence::report_cut_off(core, env, side));
+            return false;
+        }
+        let Some(call) = state.answered_call_mut() else { return false };
+        if core.has_emergency_service() {
+            call.postpone_credit_limits(context.now.mono);
+        }
+        core.end.has_run_dry = call.renew_credit(core, context);
+        if core.end.has_run_dry {
+            let ending = EndCause::new(status::OK, q850::NORMAL_CLEARING, EndedBy::Switch, CDR_REASON_NO_CREDIT);
+            ClearingState::note_end(core, context, call, None, &ending);
+            core.resources.free_media(&mut core.effects);
+            SIDES.into_iter().for_each(|side| linked_silence::report_cut_off(core, context, side));
         }
         core.end.has_run_dry
     }
 
     /// Makes [`Self::take_over`] reject an unanswered call and cancel its INVITEs, instead of routing it again.
     pub fn mark_overdue(&mut self) {
-        self.undone.iter_mut().for_each(|undone| undone.is_overdue = true);
+        self.interrupted_operations.iter_mut().for_each(|interrupted| interrupted.is_overdue = true);
     }
 
     /// Notes for [`Self::take_over`] that the node has been looking for the [`Self::remote_parties`] since then.
     pub fn mark_postponed(&mut self, since: Instant) {
-        self.undone.get_or_insert_default().postponed = Some(since);
+        self.interrupted_operations.get_or_insert_default().postponed_since = Some(since);
     }
 
     /// Whether `message` is a 487 to an INVITE of this unanswered call that it has not cancelled. Another node does
@@ -260,14 +298,11 @@ impl Call {
     pub fn is_cancelled_elsewhere(&self, message: &sip::Message) -> bool {
         let is_its =
             |client: &ClientTransaction| client.request.as_ref().is_some_and(|it| it.call_id() == message.call_id());
-        message.code() == Some(487)
+        message.code() == Some(status::REQUEST_TERMINATED)
             && !self.is_set_up()
-            && self
-                .core
-                .tx
-                .clients
-                .iter()
-                .any(|client| client.purpose == RequestPurpose::Setup && client.is_needed() && is_its(client))
+            && self.core.transactions.clients.iter().any(|client| {
+                client.purpose == RequestPurpose::Setup && client.awaits_final_response() && is_its(client)
+            })
     }
 
     /// Whether the caller has been sent a provisional response other than 100 Trying.
@@ -279,54 +314,62 @@ impl Call {
     /// Whether a restored call had sent no INVITE that was still pending.
     #[must_use]
     pub fn was_waiting_to_dial(&self) -> bool {
-        self.undone.as_ref().is_none_or(|undone| undone.invites.iter().all(|invite| invite.given_up))
+        self.interrupted_operations
+            .as_ref()
+            .is_none_or(|interrupted| interrupted.invites.iter().all(|invite| invite.given_up))
     }
 
     /// Delays the session refreshes that are due, for a node that may originate no request. Call it before each
     /// [`Self::handle_timeout`], so that the call keeps forwarding requests and metering credit.
     pub fn delay_refreshes(&mut self, now: Now) {
-        crate::dialog::session_timers::delay(&mut self.core, now.mono);
+        crate::dialog::session_timers::delay_due_refreshes(&mut self.core, now.mono);
     }
 
     /// Takes the call over on this node. Call it once, right after [`Self::restore`] and before any input. The channels
-    /// in [`Self::channels`] must already be acquired here. `silent_for` is the time since the previous owner was last
+    /// in [`Self::trunks_with_channels`] must already be acquired here. `silent_for` is the time since the previous owner was last
     /// known to relay the call's media.
     pub fn take_over(&mut self, cx: &NodeContext<'_>, now: Now, silent_for: Duration) {
-        let env = NodeContextWithTime::new(cx, now);
+        let context = NodeContextWithTime::new(cx, now);
         self.core.takeover.count += 1;
-        self.core.diverge(&env);
-        siprec::take_over(&mut self.core, &env);
+        self.core.skip_values_of_previous_owner(&context);
+        siprec::take_over(&mut self.core, &context);
         self.core.media.pause_playback(now.mono, silent_for);
         let former = self.core.caller.as_ref().map(|caller| caller.flow);
         let had_this_address = former.is_some_and(|flow| {
-            env.locals.pick(flow.transport, flow.remote).is_some_and(|local| local.bound == flow.local)
+            context.locals.pick_listener(flow.transport, flow.remote).is_some_and(|local| local.bound == flow.local)
         });
         // A checkpoint has the address of the last node only, and the call may be returning to an earlier one.
         self.core.takeover.has_same_address = had_this_address || self.core.takeover.count > 1;
-        let undone = self.undone.take();
+        let interrupted = self.interrupted_operations.take();
         let state = std::mem::replace(&mut self.state, State::Over);
         self.state = if let State::Connected(mut call) = state {
-            call.pay_here(now.mono);
+            call.reserve_credit_on_this_node(now.mono);
             if self.core.has_emergency_service() {
-                call.postpone_limits(now.mono);
+                call.postpone_credit_limits(now.mono);
             }
-            let heard = undone.as_ref().and_then(|undone| undone.heard);
+            let heard = interrupted.as_ref().and_then(|interrupted| interrupted.last_known_up);
             let silent_for = heard.map_or(silent_for, |heard| now.mono.since(heard));
-            self.moving = TakeoverProgress::begin(&mut self.core, &env, &call, undone, ago(now, silent_for));
-            self.core.takeover.is_tentative &= self.moving.is_some();
+            self.takeover_progress = TakeoverProgress::begin_takeover(
+                &mut self.core,
+                &context,
+                &call,
+                interrupted,
+                time_before(now, silent_for),
+            );
+            self.core.takeover.is_tentative &= self.takeover_progress.is_some();
             State::Connected(call)
         } else if let State::Admitting(state) = state {
-            restart_setup::begin(&mut self.core, &env, state, undone, silent_for)
+            restart_setup::restart_setup(&mut self.core, &context, state, interrupted, silent_for)
         } else {
             state
         };
-        self.run(&env, None);
+        self.process_events(&context, None);
     }
 
     /// Ends a call that another node has taken over. Unlike [`Input::Hangup`] it waits for no ACK, so the messages that
     /// end both legs are among the next effects.
-    pub fn give_up(&mut self, cx: &NodeContext<'_>, now: Now) {
-        self.core.tx.answers.clear();
+    pub fn end_after_losing_ownership(&mut self, cx: &NodeContext<'_>, now: Now) {
+        self.core.transactions.answers.clear();
         self.core.takeover.is_given_up = true;
         // The other node continues or ends the recording session.
         self.core.siprec = None;
@@ -339,29 +382,34 @@ impl Call {
     fn renew_keys(&mut self, side: MediaSide, now: Now) -> Option<StateMachineEvent> {
         let core = &mut self.core;
         // If another re-INVITE is pending, skip this one: the request will be repeated.
-        let is_free = core.change.reinvite.is_none() && self.moving.is_none();
-        let is_reoffered = is_free && core.media.forget_keys(side);
+        let is_free = core.change.reinvite.is_none() && self.takeover_progress.is_none();
+        let is_reoffered = is_free && core.media.forget_dtls_keys(side);
         core.change.reinvite =
-            core.change.reinvite.or_else(|| is_reoffered.then(|| TransferReinvite::news(side, now.mono)));
+            core.change.reinvite.or_else(|| is_reoffered.then(|| TransferReinvite::optional_update(side, now.mono)));
         is_reoffered.then_some(StateMachineEvent::Timer)
     }
 
-    fn on_gaps(&mut self, env: &NodeContextWithTime<'_>, gaps: [AudioGaps; 2]) {
-        if let Some(call) = self.state.answered() {
-            AudioReportParties::of(&self.core, env, call).on_gaps(&mut self.core, env.now.mono, gaps, true);
+    fn on_audio_gaps(&mut self, context: &NodeContextWithTime<'_>, gaps: [AudioGaps; 2]) {
+        if let Some(call) = self.state.answered_call() {
+            AudioReportParties::from_call(&self.core, context, call).on_audio_gaps(
+                &mut self.core,
+                context.now.mono,
+                gaps,
+                true,
+            );
         } else if let State::Clearing(clearing) = &self.state
-            && let Some(parties) = clearing.parties()
+            && let Some(parties) = clearing.audio_report_parties()
         {
             // A short call is judged when the relay releases it.
-            parties.on_gaps(&mut self.core, env.now.mono, gaps, false);
+            parties.on_audio_gaps(&mut self.core, context.now.mono, gaps, false);
         }
     }
 
-    fn on_offload(&mut self, survives_crash: bool) {
+    fn on_kernel_offload(&mut self, survives_crash: bool) {
         self.core.audio.get_or_insert_default().survives_crash = survives_crash;
-        self.core
-            .out
-            .extend(self.state.answered().map(|_| Effect::Checkpoint(crate::effect::CheckpointKind::SessionChanged)));
+        self.core.effects.extend(
+            self.state.answered_call().map(|_| Effect::Checkpoint(crate::effect::CheckpointKind::SessionChanged)),
+        );
     }
 
     /// Like [`Self::adopt_audio`] after a process has `crashed`, whose kernel forwarded for `grace` more.
@@ -371,108 +419,111 @@ impl Call {
     }
 
     /// Notes that this node's relay will carry the audio of a restored call. If the former node has stopped doing so,
-    /// the audio counts as interrupted from when it `failed` until the last [`Self::note_moved`].
+    /// the audio counts as interrupted from when it `failed` until the last [`Self::note_leg_moved`].
     pub fn adopt_audio(&mut self, now: Now, failed: Option<Instant>) {
         self.core.audio.iter_mut().for_each(|log| log.survives_crash = false);
-        if self.state.answered().is_some() {
+        if self.state.answered_call().is_some() {
             self.core.audio.get_or_insert_default().take_over(now.mono, failed);
         }
     }
 
     /// Notes the time of a [`crate::effect::MetricEvent::Moved`].
-    pub fn note_moved(&mut self, now: Now) {
+    pub fn note_leg_moved(&mut self, now: Now) {
         self.core.audio.iter_mut().for_each(|log| log.extend_interruption(now.mono));
     }
 
     /// Rolls back the operations that were in progress at the checkpoint, for a call that is restored on the same node.
-    fn take_back(&mut self, env: &NodeContextWithTime<'_>) {
-        if let Some(undone) = self.undone.take() {
-            undone.take_back(&mut self.core, env, RestoreLocation::Here);
+    fn roll_back_interrupted_operations(&mut self, context: &NodeContextWithTime<'_>) {
+        if let Some(interrupted) = self.interrupted_operations.take() {
+            interrupted.roll_back(&mut self.core, context, RestoreLocation::Here);
         }
     }
 
     /// Feeds the queued events to the call's current state, then `last`, then any events that they produce.
-    fn run(&mut self, env: &NodeContextWithTime<'_>, last: Option<StateMachineEvent>) {
+    fn process_events(&mut self, context: &NodeContextWithTime<'_>, last: Option<StateMachineEvent>) {
         // Fast path: usually `last` is the only event and needs no queue.
         let mut next = last;
         if !self.core.events.is_empty() {
             self.core.events.extend(next.take());
         }
         self.note_unmoved_legs();
-        while let Some(event) = next.take().or_else(|| self.next_event(env)) {
-            checked_bye::on_event(&mut self.core, env, &event);
+        while let Some(event) = next.take().or_else(|| self.next_event(context)) {
+            checked_bye::on_event(&mut self.core, context, &event);
             if let StateMachineEvent::Request(request) = &event
                 && TakeoverProgress::is_restart_request(&self.core, request)
             {
-                self.core.refuse(env, request.server, 200);
-                next = self.restart_media(env, Some(request.side));
+                self.core.respond_with_status(context, request.server, status::OK);
+                next = self.restart_media(context, Some(request.side));
                 self.note_unmoved_legs();
                 continue;
             }
-            if let (StateMachineEvent::Request(request), Some(call)) = (&event, self.state.answered_mut()) {
-                linked_silence::on_request(&mut self.core, env, call, request);
+            if let (StateMachineEvent::Request(request), Some(call)) = (&event, self.state.answered_call_mut()) {
+                linked_silence::on_request(&mut self.core, context, call, request);
             }
             let state = std::mem::replace(&mut self.state, State::Over);
-            self.state = match (state, &mut self.moving) {
-                (State::Connected(call), Some(moving)) => moving.on_event(&mut self.core, env, call, event),
-                (state, _) => state.on_event(&mut self.core, env, event),
+            self.state = match (state, &mut self.takeover_progress) {
+                (State::Connected(call), Some(moving)) => moving.on_event(&mut self.core, context, call, event),
+                (state, _) => state.on_event(&mut self.core, context, event),
             };
             if std::mem::take(&mut self.core.takeover.must_move_caller) {
-                self.moving = Some(TakeoverProgress::of_caller(&mut self.core, env));
+                self.takeover_progress = Some(TakeoverProgress::for_caller_reinvite(&mut self.core, context));
             }
             let is_connected = matches!(self.state, State::Connected(_));
-            if self.moving.take_if(|moving| !is_connected || moving.is_done()).is_some()
-                && let Some(call) = self.state.answered()
+            if self.takeover_progress.take_if(|moving| !is_connected || moving.is_done()).is_some()
+                && let Some(call) = self.state.answered_call()
             {
-                TakeoverProgress::finish(&mut self.core, env, call);
+                TakeoverProgress::resume_billed_time(&mut self.core, context, call);
             }
-            self.core.takeover.is_tentative &= self.moving.is_some();
+            self.core.takeover.is_tentative &= self.takeover_progress.is_some();
             self.note_unmoved_legs();
         }
         // Clearing can complete without an event of its own, so poll the state once more.
         if let State::Clearing(_) = &self.state {
             let state = std::mem::replace(&mut self.state, State::Over);
-            self.state = state.on_event(&mut self.core, env, StateMachineEvent::Timer);
+            self.state = state.on_event(&mut self.core, context, StateMachineEvent::Timer);
         }
     }
 
     fn note_unmoved_legs(&mut self) {
-        self.core.takeover.unmoved = self.moving.as_ref().map_or([false; 2], |moving| moving.unmoved_legs());
+        self.core.takeover.is_leg_unmoved =
+            self.takeover_progress.as_ref().map_or([false; 2], |moving| moving.unmoved_legs());
     }
 
     /// The next event that the call has raised itself.
-    fn next_event(&mut self, env: &NodeContextWithTime<'_>) -> Option<StateMachineEvent> {
-        let (is_ready, core) = (self.is_ready(), &mut self.core);
-        if let Some(call) = self.state.answered()
-            && linked_calls::update(core)
-            && self.moving.is_none()
+    fn next_event(&mut self, context: &NodeContextWithTime<'_>) -> Option<StateMachineEvent> {
+        let is_ready = self.is_ready_for_next_step();
+        let core = &mut self.core;
+        if let Some(call) = self.state.answered_call()
+            && linked_calls::add_current_links(core)
+            && self.takeover_progress.is_none()
         {
             // The open rows become the CDRs if the call is lost with its node. A takeover revises them when it ends.
-            call.write_rows(core, env, "", CdrOperation::Revise);
+            call.write_rows(core, context, "", CdrOperation::Revise);
         }
-        if core.events.is_empty() && self.state.answered().is_some() {
-            siprec::update(core, env);
-            linked_pause::update(core, env);
+        if core.events.is_empty() && self.state.answered_call().is_some() {
+            siprec::update_sessions(core, context);
+            linked_pause::send_due_reports(core, context);
         }
-        let event = core.events.pop_front().or_else(|| waiting::resume_request(core, env)).or_else(|| {
-            digits::send_next(core, env);
-            let call = self.state.connected();
-            bridge::update(core, env, call.filter(|_| is_ready), self.moving.is_some())
-                .or_else(|| steps::run(core, env, call, is_ready))
+        let event = core.events.pop_front().or_else(|| waiting::resume_request(core, context)).or_else(|| {
+            digits::send_next(core, context);
+            let call = self.state.connected_call();
+            let ready_call = if is_ready { call } else { None };
+            bridge::follow_members(core, context, ready_call, self.takeover_progress.is_some())
+                .or_else(|| steps::run_steps(core, context, call, is_ready))
         });
         // The steps above may have scheduled a re-INVITE or a transfer.
         let is_unchanging = core.change.reinvite.is_none() && core.change.transfer.is_none();
-        if event.is_none() && is_ready && is_unchanging && offers::schedule_update(core, env) {
+        if event.is_none() && is_ready && is_unchanging && offers::schedule_update(core, context) {
             return Some(StateMachineEvent::Timer);
         }
         if event.is_none() && is_ready {
-            core.check_ports(env);
+            core.check_ports(context);
         }
         if event.is_none()
             && is_ready
-            && self.state.answered_mut().is_some_and(|call| call.end_inbound_charge(core, env))
+            && self.state.answered_call_mut().is_some_and(|call| call.end_inbound_charge(core, context))
         {
-            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+            core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         if event.is_none() && matches!(self.state, State::Transferring(_)) && steps::action::overrides_dialling(core) {
             return Some(StateMachineEvent::Timer);
@@ -485,65 +536,33 @@ impl Call {
             return event;
         }
         if let State::Connected(call) = std::mem::replace(&mut self.state, State::Over) {
-            self.state = TransferringState::begin(call, core, env);
+            self.state = TransferringState::begin_transfer(call, core, context);
         }
         Some(StateMachineEvent::Timer)
     }
 
     /// Whether the next step of a menu or a transfer could be taken now.
-    fn is_ready(&self) -> bool {
-        matches!(&self.state, State::Connected(call) if call.left.is_none() || self.core.change.transfer.is_some())
-            && self.moving.is_none()
+    pub(crate) fn is_ready_for_next_step(&self) -> bool {
+        matches!(&self.state, State::Connected(call) if call.departed_party.is_none() || self.core.change.transfer.is_some())
+            && self.takeover_progress.is_none()
             && !self.core.blocks_transfer()
-    }
-
-    /// When [`Self::handle_timeout`] is due.
-    #[must_use]
-    pub fn poll_timeout(&self) -> Option<Instant> {
-        if self.is_over() {
-            return None;
-        }
-        let undone = self.undone.as_ref().map(|_| Instant::ORIGIN);
-        let own = match (&self.state, &self.moving) {
-            (State::Connected(call), Some(moving)) => Some(moving.poll_timeout(call)),
-            (state, _) => state.poll_timeout(&self.core),
-        };
-        let pays = self.state.answered().and_then(ConnectedCall::pays_at);
-        self.core
-            .tx
-            .poll_timeout()
-            .into_iter()
-            .chain(undone)
-            .chain(own)
-            .chain(pays)
-            .chain(self.core.takeover.checked_byes().iter().map(|bye| bye.until))
-            .chain(self.core.negotiation_timeout())
-            .chain(self.core.setup.reliability.as_ref().and_then(|own| own.poll_timeout()))
-            .chain(self.core.actions.as_ref().and_then(|actions| actions.until).filter(|_| self.is_ready()))
-            .chain(steps::poll_timeout(&self.core).filter(|_| self.is_ready()))
-            .chain(self.state.answered().and_then(|_| siprec::poll_timeout(&self.core)))
-            .chain(self.state.answered().and_then(|_| linked_pause::poll_timeout(&self.core)))
-            .chain(self.core.media.playback_timeout())
-            .chain(steps::visit::poll_timeout(&self.core).filter(|_| self.state.connected().is_some()))
-            .chain(self.core.media.bridge_timeout())
-            .min()
     }
 
     /// Returns the next effect to execute, in order.
     pub fn poll_effect(&mut self) -> Option<Effect> {
-        let mut effect = self.core.out.pop_front().or_else(|| self.core.media.poll_early());
+        let mut effect = self.core.effects.pop_front().or_else(|| self.core.media.poll_early_relay_update());
         if let Some(Effect::UpdateMedia(update)) = &mut effect {
-            update.host = self.core.host_of(update.side);
+            update.host = self.core.signalling_address_of(update.side);
         }
         if effect.is_none() {
-            self.core.leave_room();
+            self.core.return_effect_buffer();
             // While a port allocation is pending, keep the offer that is waiting for it.
             if self.core.deferred.delayed.is_none() {
-                self.core.media.put_away();
+                self.core.media.clear_sdp_cache();
             }
             // A long-lived call must not retain its peak buffer capacity.
             if matches!(self.state, State::Answering(_) | State::Connected(_) | State::Clearing(_)) {
-                self.core.shrink();
+                self.core.free_unused_capacity();
             }
         }
         effect
@@ -558,14 +577,14 @@ impl Call {
     /// The checkpoint before encoding; `None` where [`Self::checkpoint`] would be empty.
     #[must_use]
     pub fn snapshot(&self, now: Now) -> Option<Checkpoint> {
-        checkpoint::of(&self.core, &self.state, self.moving.as_deref(), now)
+        checkpoint::build_checkpoint(&self.core, &self.state, self.takeover_progress.as_deref(), now)
     }
 
     /// Whether the call only remains to answer retransmissions: it holds no resources and no response is outstanding in
     /// either direction. The driver may then move it to cheaper storage.
     #[must_use]
     pub fn is_lingering(&self) -> bool {
-        matches!(&self.state, State::Clearing(clearing) if !clearing.waits(&self.core))
+        matches!(&self.state, State::Clearing(clearing) if !clearing.has_outstanding_work(&self.core))
             && self.core.resources.is_balanced()
     }
 
@@ -578,7 +597,7 @@ impl Call {
     /// Whether [`Self::poll_effect`] has yet to return a CDR row that the call has already built.
     #[must_use]
     pub fn has_unwritten_rows(&self) -> bool {
-        let is_queued = self.core.out.iter().any(|effect| matches!(effect, Effect::Record(_)));
+        let is_queued = self.core.effects.iter().any(|effect| matches!(effect, Effect::Record(_)));
         is_queued || matches!(&self.state, State::Clearing(clearing) if clearing.has_final_row())
     }
 

@@ -32,7 +32,11 @@ impl EmergencyCallbacks {
     pub const MAX_ENTRIES: usize = 20_000;
 
     /// Expects callbacks to these callers, each for at least the given time. Returns how many did not fit.
-    pub fn expect(&self, now: Instant, callers: impl IntoIterator<Item = (EmergencyCaller, Duration)>) -> u64 {
+    pub fn expect_callbacks(
+        &self,
+        now: Instant,
+        callers: impl IntoIterator<Item = (EmergencyCaller, Duration)>,
+    ) -> u64 {
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, until| now < *until);
         let mut dropped = 0;
@@ -49,7 +53,7 @@ impl EmergencyCallbacks {
 
     /// The callers that expect a callback, each with the time that is left.
     #[must_use]
-    pub fn all(&self, now: Instant) -> Vec<(EmergencyCaller, Duration)> {
+    pub fn list_expected_callers(&self, now: Instant) -> Vec<(EmergencyCaller, Duration)> {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
         all.iter()
             .filter(|(_, until)| now < **until)
@@ -57,14 +61,14 @@ impl EmergencyCallbacks {
             .collect()
     }
 
-    pub(crate) fn expects(&self, now: Instant, number: E164) -> bool {
-        !self.parties(now, number).is_empty()
+    pub(crate) fn expects_callback_to(&self, now: Instant, number: E164) -> bool {
+        !self.find_entries_by_number(now, number).is_empty()
     }
 
     /// The parties that have presented `number`, the latest first.
-    pub(crate) fn callers(&self, now: Instant, number: E164) -> Vec<Destination> {
+    pub(crate) fn find_callers_by_number(&self, now: Instant, number: E164) -> Vec<Destination> {
         let mut callers = Vec::new();
-        for party in self.parties(now, number).iter().filter_map(|caller| caller.party.parse().ok()) {
+        for party in self.find_entries_by_number(now, number).iter().filter_map(|caller| caller.party.parse().ok()) {
             if callers.len() < MAX_EMERGENCY_CALLBACK_TARGETS && !callers.contains(&party) {
                 callers.push(party);
             }
@@ -73,11 +77,11 @@ impl EmergencyCallbacks {
     }
 
     /// The device from which `party` last presented `number`.
-    pub(crate) fn device(&self, now: Instant, number: E164, party: &Destination) -> Option<SocketAddr> {
-        self.parties(now, number).into_iter().find(|caller| caller.party == party.to_string())?.device
+    pub(crate) fn find_calling_device(&self, now: Instant, number: E164, party: &Destination) -> Option<SocketAddr> {
+        self.find_entries_by_number(now, number).into_iter().find(|caller| caller.party == party.to_string())?.device
     }
 
-    fn parties(&self, now: Instant, number: E164) -> Vec<EmergencyCaller> {
+    fn find_entries_by_number(&self, now: Instant, number: E164) -> Vec<EmergencyCaller> {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let own = all
             .range(EmergencyCaller { number, party: String::new(), device: None }..)

@@ -15,7 +15,7 @@ pub(crate) const ALLOW_HEADER_VALUE: &str =
     "INVITE, ACK, CANCEL, BYE, OPTIONS, PRACK, UPDATE, INFO, MESSAGE, NOTIFY, REFER";
 
 /// Our Allow header for a party. A peer that sees no REFER in it, such as Microsoft Teams, performs transfers itself.
-pub(crate) fn allow(trunk: Option<&Arc<Trunk>>) -> &'static str {
+pub(crate) fn allow_header(trunk: Option<&Arc<Trunk>>) -> &'static str {
     let refuses = trunk.is_some_and(|trunk| trunk.refer == Referral::Refuse);
     if refuses { ALLOW_HEADER_VALUE.trim_end_matches(", REFER") } else { ALLOW_HEADER_VALUE }
 }

@@ -45,21 +45,26 @@ impl LocalListeners {
     /// a specific route to `remote`, then one that is in a local network exactly when `remote` is, then one on the
     /// default route, and then the first.
     #[must_use]
-    pub fn pick(&self, transport: Transport, remote: SocketAddr) -> Option<&LocalListener> {
+    pub fn pick_listener(&self, transport: Transport, remote: SocketAddr) -> Option<&LocalListener> {
         let is_local = self.is_local(remote.ip());
         let fits = |local: &&LocalListener| local.transport == transport && local.bound.is_ipv4() == remote.is_ipv4();
         let route_to = |address| self.routes.as_ref()?.to(address);
         let route = route_to(remote.ip());
         self.sip.iter().filter(fits).min_by_key(|local| {
-            let shared = route.filter(|_| route_to(local.bound.ip()) == route);
+            let shared = if route.is_some() && route_to(local.bound.ip()) == route { route } else { None };
             (shared.is_none_or(|route| route.is_default), self.is_local(local.bound.ip()) != is_local, shared.is_none())
         })
     }
 
     /// The listener for another transport to a peer that knows us as `local`. It has the same address if possible.
-    pub(crate) fn beside(&self, local: IpAddr, transport: Transport, remote: SocketAddr) -> Option<&LocalListener> {
+    pub(crate) fn find_sibling_listener(
+        &self,
+        local: IpAddr,
+        transport: Transport,
+        remote: SocketAddr,
+    ) -> Option<&LocalListener> {
         let same = self.sip.iter().find(|it| it.transport == transport && it.bound.ip() == local);
-        same.filter(|_| local.is_ipv4() == remote.is_ipv4()).or_else(|| self.pick(transport, remote))
+        if same.is_some() && local.is_ipv4() == remote.is_ipv4() { same } else { self.pick_listener(transport, remote) }
     }
 
     /// The address by which to choose the media address for a party whose SIP comes from `heard`, and whose SDP has
@@ -73,35 +78,43 @@ impl LocalListeners {
     }
 
     /// A flow from this node to `remote`, without a connection, that takes the place of `former`.
-    pub(crate) fn flow_like(&self, former: &Flow, remote: SocketAddr) -> Flow {
-        Flow::new(former.transport, self.pick(former.transport, remote).map_or(former.local, |it| it.bound), remote)
+    pub(crate) fn replace_flow(&self, former: &Flow, remote: SocketAddr) -> Flow {
+        Flow::new(
+            former.transport,
+            self.pick_listener(former.transport, remote).map_or(former.local, |it| it.bound),
+            remote,
+        )
     }
 
     /// Returns our `host:port` as advertised in Via and Contact to the remote end of `flow`.
     #[must_use]
-    pub fn advertised(&self, flow: &Flow) -> Cow<'_, str> {
+    pub fn advertised_address(&self, flow: &Flow) -> Cow<'_, str> {
         let is_itself = self.is_local(flow.remote.ip()) && !flow.local.ip().is_unspecified();
         // The internal flow between calls has no listener, so any of our addresses serves as its name.
-        let any = || self.sip.first().filter(|_| flow.is_between_calls());
-        match self.at(flow.transport, flow.local).or_else(any).filter(|local| !is_itself || local.is_named()) {
+        let any = || if flow.is_between_calls() { self.sip.first() } else { None };
+        match self
+            .find_by_bound_address(flow.transport, flow.local)
+            .or_else(any)
+            .filter(|local| !is_itself || local.is_named())
+        {
             Some(local) => Cow::Borrowed(&*local.advertised),
             None => Cow::Owned(flow.local.to_string()),
         }
     }
 
-    /// Like [`Self::advertised`], with the trunk's `tenant` before a host name.
+    /// Like [`Self::advertised_address`], with the trunk's `tenant` before a host name.
     #[must_use]
-    pub fn advertised_to(&self, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'_, str> {
-        let here = self.advertised(flow);
-        match trunk.and_then(|trunk| trunk.tenant.as_ref()).filter(|_| here.parse::<SocketAddr>().is_err()) {
-            Some(tenant) => Cow::Owned(format!("{tenant}.{here}")),
-            None => here,
+    pub fn advertised_address_for_trunk(&self, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'_, str> {
+        let own_address = self.advertised_address(flow);
+        match trunk.and_then(|trunk| trunk.tenant.as_ref()) {
+            Some(tenant) if own_address.parse::<SocketAddr>().is_err() => Cow::Owned(format!("{tenant}.{own_address}")),
+            _ => own_address,
         }
     }
 
     /// The listeners from which requests to a trunk may be sent. There may be none on this node.
     #[must_use]
-    pub fn for_trunk(&self, trunk: Option<&Trunk>) -> Cow<'_, Self> {
+    pub fn filter_for_trunk(&self, trunk: Option<&Trunk>) -> Cow<'_, Self> {
         let Some(allowed) = trunk.map(|trunk| &trunk.local_address).filter(|allowed| !allowed.is_empty()) else {
             return Cow::Borrowed(self);
         };
@@ -120,14 +133,14 @@ impl LocalListeners {
     /// The listener bound to `bound`, or to the wildcard address with that port. Falls back to one with the same
     /// transport and address family.
     #[must_use]
-    pub fn at(&self, transport: Transport, bound: SocketAddr) -> Option<&LocalListener> {
+    pub fn find_by_bound_address(&self, transport: Transport, bound: SocketAddr) -> Option<&LocalListener> {
         let exact = self.sip.iter().find(|local| local.transport == transport && local.bound == bound);
         let any = || {
             let has_all =
                 |local: &&LocalListener| local.bound.ip().is_unspecified() && local.bound.port() == bound.port();
             self.sip.iter().filter(has_all).find(|l| l.transport == transport && l.bound.is_ipv4() == bound.is_ipv4())
         };
-        exact.or_else(any).or_else(|| self.pick(transport, bound))
+        exact.or_else(any).or_else(|| self.pick_listener(transport, bound))
     }
 }
 
@@ -158,7 +171,7 @@ impl<'a> NodeContextWithTime<'a> {
 }
 
 /// The instant `ago` before `now`, saturating at the clock's origin.
-pub(crate) fn past(now: Instant, ago: Duration) -> Instant {
+pub(crate) fn instant_before(now: Instant, ago: Duration) -> Instant {
     let micros = u64::try_from(ago.as_micros()).unwrap_or(u64::MAX);
     Instant::from_micros(now.as_micros().saturating_sub(micros))
 }
@@ -188,8 +201,8 @@ mod tests {
     /// The address advertised to a peer, and the local address from which it is reached.
     fn advertised(locals: &LocalListeners, remote: &str) -> (String, String) {
         let remote = address(remote);
-        let local = locals.pick(Transport::Udp, remote).expect("a listener").bound;
-        (locals.advertised(&Flow::new(Transport::Udp, local, remote)).into_owned(), local.to_string())
+        let local = locals.pick_listener(Transport::Udp, remote).expect("a listener").bound;
+        (locals.advertised_address(&Flow::new(Transport::Udp, local, remote)).into_owned(), local.to_string())
     }
 
     #[test]
@@ -242,6 +255,6 @@ mod tests {
     #[test]
     fn flow_between_calls_has_an_advertised_address_on_an_ipv6_only_node() {
         let locals = locals(&[("[2001:db8::5]:5060", "[2001:db8::5]:5060")], "10.0.0.0/8");
-        assert_eq!(locals.advertised(&Flow::between_calls()), "[2001:db8::5]:5060");
+        assert_eq!(locals.advertised_address(&Flow::between_calls()), "[2001:db8::5]:5060");
     }
 }

@@ -86,21 +86,21 @@ thread_local! {
 pub(crate) struct CommonState {
     pub(crate) id: CallId,
     /// The ID as text, cached because every message that we send contains it.
-    name: Box<str>,
+    pub(crate) name: Box<str>,
     pub(crate) rng: CallRng,
-    pub(crate) out: VecDeque<Effect>,
+    pub(crate) effects: VecDeque<Effect>,
     /// Events raised while processing the current input that are still to be handled.
     pub(crate) events: VecDeque<StateMachineEvent>,
     /// The last number used for a branch or transaction.
     pub(crate) last_number: u32,
-    pub(crate) tx: Transactions,
+    pub(crate) transactions: Transactions,
     pub(crate) resources: HeldResources,
     pub(crate) caller: Option<Box<Caller>>,
     /// The number of attempts so far. Numbering is continuous and includes transfers.
-    pub(crate) attempts: u32,
+    pub(crate) attempt_count: u32,
     /// The pairs of caller and callee legs: one per early dialog. After the answer the first is the call, and any
     /// others are the early dialogs of a transfer.
-    pub(crate) paths: SmallVec<[Box<LegPair>; 1]>,
+    pub(crate) leg_pairs: SmallVec<[Box<LegPair>; 1]>,
     pub(crate) media: Media,
     pub(crate) setup: field_groups::SetupState,
     pub(crate) change: field_groups::PartyChange,
@@ -122,31 +122,31 @@ pub(crate) struct CommonState {
 impl CommonState {
     pub(crate) fn new(id: CallId, seed: u64) -> Self {
         let mut rng = CallRng::new(seed);
-        let media = Media::new([rng.next(), rng.next()]);
+        let media = Media::new([rng.next_u64(), rng.next_u64()]);
         Self { id, name: id.to_string().into(), rng, media, ..Self::default() }
     }
 
     /// Allocates the call's next number for a Via branch, a send effect or a transaction ID. Never returns 0.
-    pub(crate) fn number(&mut self) -> u32 {
+    pub(crate) fn allocate_transaction_number(&mut self) -> u32 {
         self.last_number = self.last_number.wrapping_add(1).max(1);
         self.last_number
     }
 
     /// After a takeover, avoids the numbers and random values that the previous owner may have used since its
     /// checkpoint.
-    pub(crate) fn diverge(&mut self, env: &NodeContextWithTime<'_>) {
+    pub(crate) fn skip_values_of_previous_owner(&mut self, context: &NodeContextWithTime<'_>) {
         self.last_number =
             self.last_number.saturating_add(TAKEOVER_TRANSACTION_NUMBER_GAP).saturating_add(self.takeover.staleness);
-        self.rng.diverge(env.now.wall.0.rotate_left(20) ^ env.now.mono.as_micros());
-        if self.media.is_secured()
-            && let Some(maker) = self.key_maker(env)
+        self.rng.start_new_sequence(context.now.wall.0.rotate_left(20) ^ context.now.mono.as_micros());
+        if self.media.may_terminate_srtp()
+            && let Some(key_generator) = self.create_key_generator(context)
         {
-            self.media.make_keys_by(maker);
+            self.media.set_key_generator(key_generator);
         }
     }
 
     /// Records the age of the checkpoint that the call was restored from.
-    pub(crate) fn note_age(&mut self, age: Duration) {
+    pub(crate) fn note_checkpoint_age(&mut self, age: Duration) {
         self.takeover.staleness =
             u32::try_from(age.as_millis() / 100).unwrap_or(u32::MAX).min(MAX_TAKEOVER_SEQUENCE_SKIP);
     }
@@ -154,34 +154,34 @@ impl CommonState {
     /// How many CSeq numbers and SDP versions this node skips when it takes the call over. Another node may have taken
     /// the call over from the same checkpoint, used further numbers and then failed too. The count grows with the
     /// checkpoint's age, so a later takeover always skips more than an earlier one.
-    pub(crate) const fn spare(&self) -> u32 {
+    pub(crate) const fn takeover_cseq_gap(&self) -> u32 {
         self.takeover.staleness
     }
 
-    /// How many CSeq numbers to skip in a dialog that no checkpoint contains. This is [`Self::spare`] summed over all
+    /// How many CSeq numbers to skip in a dialog that no checkpoint contains. This is [`Self::takeover_cseq_gap`] summed over all
     /// takeovers, because each node that took the call over skipped ahead of its predecessor.
-    pub(crate) const fn spare_of_all(&self) -> u32 {
+    pub(crate) const fn total_takeover_cseq_gap(&self) -> u32 {
         self.last_number.saturating_sub(TAKEOVER_TRANSACTION_NUMBER_GAP)
     }
 
     /// Generates a local tag for a leg.
-    pub(crate) fn tag(&mut self, side: MediaSide) -> Arc<str> {
+    pub(crate) fn generate_tag(&mut self, side: MediaSide) -> Arc<str> {
         let mut tag = String::with_capacity(self.name.len() + 18);
         tag.push_str(&self.name);
         tag.push_str(["-a", "-b"][side.index()]);
-        push_hex(&mut tag, self.rng.next());
+        push_hex(&mut tag, self.rng.next_u64());
         tag.extend((side == MediaSide::A && self.calls_emergency_service()).then_some(emergency::EMERGENCY_TAG_SUFFIX));
         tag.into()
     }
 
     /// Builds our Via header value, with a branch that ends in `number`.
-    pub(crate) fn via(&self, env: &NodeContextWithTime<'_>, flow: &Flow, number: u32) -> String {
+    pub(crate) fn build_via(&self, context: &NodeContextWithTime<'_>, flow: &Flow, number: u32) -> String {
         let token = flow.transport.via_token();
         let rport = if flow.transport.is_reliable() { "" } else { ";rport" };
-        let here = env.locals.advertised(flow);
+        let own_address = context.locals.advertised_address(flow);
         // Concatenate instead of formatting: this runs for every request.
-        let mut via = String::with_capacity(64 + here.len() + self.name.len());
-        for piece in ["SIP/2.0/", token, " ", &here, ";branch=", MAGIC_COOKIE, &self.name, "-"] {
+        let mut via = String::with_capacity(64 + own_address.len() + self.name.len());
+        for piece in ["SIP/2.0/", token, " ", &own_address, ";branch=", MAGIC_COOKIE, &self.name, "-"] {
             via.push_str(piece);
         }
         push_hex(&mut via, number.into());
@@ -191,40 +191,42 @@ impl CommonState {
 
     /// Our Contact on one side's leg. A dialog set up with `sips:`, in either direction, needs a `sips:` Contact (RFC
     /// 3261 §8.1.1.8, §12.1.1).
-    pub(crate) fn contact(&self, env: &NodeContextWithTime<'_>, flow: &Flow, side: MediaSide) -> String {
-        let is_sips = match (self.paths.first(), &self.setup.invite) {
+    pub(crate) fn build_leg_contact(&self, context: &NodeContextWithTime<'_>, flow: &Flow, side: MediaSide) -> String {
+        let is_sips = match (self.leg_pairs.first(), &self.setup.invite) {
             (Some(path), _) => path.leg(side).dialog.is_secure(),
             (None, Some(invite)) if side == MediaSide::A => is_sips(invite.uri()),
             (None, _) => false,
         };
-        let mut contact = self.contact_as(env, flow, is_sips, self.trunk_at(side).map(|trunk| &**trunk));
-        if let Some(path) = self.paths.first().filter(|_| flow.is_between_calls()) {
+        let mut contact = self.build_contact(context, flow, is_sips, self.trunk_on_side(side).map(|trunk| &**trunk));
+        if let Some(path) = self.leg_pairs.first()
+            && flow.is_between_calls()
+        {
             // The linked call names our party to its recorders.
             let party = path.leg(side.other());
-            let is_shown = party.attempt != 0 || self.caller.as_ref().is_none_or(|caller| !caller.hidden);
+            let is_shown = party.attempt != 0 || self.caller.as_ref().is_none_or(|caller| !caller.requests_privacy);
             let user = NameAddr::parse(party.dialog.remote()).and_then(|address| address.parsed_uri()?.number());
             let user = user
                 .filter(|user| is_shown && user.bytes().all(|it| it.is_ascii_alphanumeric() || b"+-_.".contains(&it)));
             let at = contact.find(';').unwrap_or(contact.len() - 1);
             contact.insert_str(at, &format!(";party={}", user.as_deref().unwrap_or("anonymous")));
-            contact.insert_str(at, &party::PartyIdentity::on(self, env, side.other()).link_parameters());
+            contact.insert_str(at, &party::PartyIdentity::of_side(self, context, side.other()).link_parameters());
         }
         contact
     }
 
     /// Builds our Contact header value for `flow`, without needing a leg. It is a `sips:` URI if `is_sips` is set and
     /// the transport is secure.
-    pub(crate) fn contact_as(
+    pub(crate) fn build_contact(
         &self,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         flow: &Flow,
         is_sips: bool,
         trunk: Option<&Trunk>,
     ) -> String {
-        let here = env.locals.advertised_to(flow, trunk);
+        let own_address = context.locals.advertised_address_for_trunk(flow, trunk);
         let is_sips = is_sips && flow.transport.is_secure();
-        let mut contact = String::with_capacity(32 + here.len() + self.name.len());
-        for piece in [if is_sips { "<sips:" } else { "<sip:" }, &self.name, "@", &here] {
+        let mut contact = String::with_capacity(32 + own_address.len() + self.name.len());
+        for piece in [if is_sips { "<sips:" } else { "<sip:" }, &self.name, "@", &own_address] {
             contact.push_str(piece);
         }
         // `sips:` implies TLS, so it needs no transport parameter (RFC 3261 §26.2.2).
@@ -261,73 +263,80 @@ impl CommonState {
 
     /// Frees the unused capacity of the event queue and the transaction lists. The queue is freed without waiting for
     /// the transactions to end, because they outlive the answer by half a minute and most calls are in that phase.
-    pub(crate) fn shrink(&mut self) {
+    pub(crate) fn free_unused_capacity(&mut self) {
         self.events = VecDeque::new();
-        self.tx.shrink();
+        self.transactions.free_unused_capacity();
     }
 
     /// Borrows this thread's reusable effect buffer, which all calls share.
-    pub(crate) fn take_room(&mut self) {
-        if self.out.capacity() == 0 {
-            self.out = EFFECT_BUFFER.take();
+    pub(crate) fn borrow_effect_buffer(&mut self) {
+        if self.effects.capacity() == 0 {
+            self.effects = EFFECT_BUFFER.take();
         }
     }
 
     /// Gives the borrowed effect buffer back to this thread for reuse, once all effects have been polled.
-    pub(crate) fn leave_room(&mut self) {
-        let room = std::mem::take(&mut self.out);
+    pub(crate) fn return_effect_buffer(&mut self) {
+        let room = std::mem::take(&mut self.effects);
         if (1..=MAX_EFFECT_BUFFER_LEN).contains(&room.capacity()) {
             EFFECT_BUFFER.set(room);
         }
     }
 
     /// Frees the INVITE and SDP state of a call that is ending.
-    pub(crate) fn shed(&mut self) {
+    pub(crate) fn free_invite_and_sdp(&mut self) {
         self.forget_invite();
         self.setup.route = None;
         self.deferred.waiting = Vec::new();
         self.abandon_actions();
-        crate::effect::SIDES.into_iter().for_each(|side| self.end_visit(side, None));
+        crate::effect::SIDES.into_iter().for_each(|side| self.leave_queue_or_room(side, None));
         self.programs = None;
-        self.media.set_stream(&mut self.out, None);
-        crate::effect::SIDES.into_iter().for_each(|side| self.media.ask_mailbox(&mut self.out, side, None));
-        self.media.leave_bridge(&mut self.out);
-        self.media = self.media.emptied();
+        self.media.set_stream(&mut self.effects, None);
+        crate::effect::SIDES
+            .into_iter()
+            .for_each(|side| self.media.send_mailbox_request(&mut self.effects, side, None));
+        self.media.leave_bridge(&mut self.effects);
+        self.media = self.media.for_ended_call();
     }
 
     /// Frees all state of an ended call except its transactions, which answer retransmissions. At 1,000 CPS there are
     /// 10,000 such calls, and new calls reuse the freed memory while it is still cached.
-    pub(crate) fn rest(&mut self) {
+    pub(crate) fn free_all_but_transactions(&mut self) {
         self.audio = None;
-        if !std::mem::replace(&mut self.end.rests, true) {
+        if !std::mem::replace(&mut self.end.is_state_freed, true) {
             self.caller = None;
             self.rules = self.rules.take().and_then(|state| state.of_ended_call());
-            self.paths = SmallVec::new();
+            self.leg_pairs = SmallVec::new();
             self.change.transferor = None;
-            self.tx.rest();
+            self.transactions.drop_non_invite_clients();
         }
     }
 
     /// Records a decision for the SIP trace.
-    pub(crate) fn note(&mut self, note: TraceNote) {
-        self.out.push_back(Effect::Note(note));
+    pub(crate) fn add_trace_note(&mut self, note: TraceNote) {
+        self.effects.push_back(Effect::Note(note));
     }
 
-    pub(crate) fn send(&mut self, outline: OutgoingMessageSummary, bytes: Bytes, to: Flow, mark: u32) {
-        self.out.push_back(Effect::Send { bytes, to, mark, outline });
+    pub(crate) fn send_message(&mut self, summary: OutgoingMessageSummary, bytes: Bytes, to: Flow, mark: u32) {
+        self.effects.push_back(Effect::Send { bytes, to, mark, outline: summary });
     }
 
     /// Adds the client transaction `client` to the call and sends its request, `bytes`.
-    pub(crate) fn begin(&mut self, client: ClientTransaction, bytes: Bytes) {
-        self.out.push_back(client.transports.send(client.outline, bytes, client.to, client.id));
-        self.tx.clients.push(Box::new(client));
+    pub(crate) fn start_client_transaction(&mut self, client: ClientTransaction, bytes: Bytes) {
+        self.effects.push_back(client.transports.build_send_effect(client.summary, bytes, client.to, client.id));
+        self.transactions.clients.push(Box::new(client));
     }
 
     /// Sends the message that a transaction's action contains, if any.
-    pub(crate) fn perform(&mut self, action: TransactionAction, outline: OutgoingMessageSummary, to: Flow) {
+    pub(crate) fn execute_transaction_action(
+        &mut self,
+        action: TransactionAction,
+        summary: OutgoingMessageSummary,
+        to: Flow,
+    ) {
         match action {
             TransactionAction::Send(bytes) | TransactionAction::SendAndDeliver(bytes) => {
-                self.send(outline, bytes, to, 0)
+                self.send_message(summary, bytes, to, 0)
             }
             TransactionAction::Nothing
             | TransactionAction::Deliver
@@ -337,23 +346,35 @@ impl CommonState {
     }
 
     /// Creates the server transaction for a new request and returns its number.
-    pub(crate) fn serve(
+    pub(crate) fn create_server_transaction(
         &mut self,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         side: MediaSide,
         flow: &Flow,
         request: &Arc<Message>,
     ) -> u32 {
-        let id = self.number();
+        let id = self.allocate_transaction_number();
         let to = response_flow(flow, request);
-        self.tx.servers.push(Box::new(ServerTransaction::new(id, side, to, request.clone(), &env.settings.timers)));
+        self.transactions.servers.push(Box::new(ServerTransaction::new(
+            id,
+            side,
+            to,
+            request.clone(),
+            &context.settings.timers,
+        )));
         id
     }
 
     /// Starts building a response to the request of transaction `server`; `None` once the final response has been sent.
     /// An empty reason `phrase` selects the default.
-    pub(crate) fn reply_as(&mut self, server: u32, code: u16, phrase: &[u8], tag: &str) -> Option<MessageBuilder> {
-        let request = self.tx.server(server)?.request.as_ref()?;
+    pub(crate) fn begin_response(
+        &mut self,
+        server: u32,
+        code: u16,
+        phrase: &[u8],
+        tag: &str,
+    ) -> Option<MessageBuilder> {
+        let request = self.transactions.server_by_id(server)?.request.as_ref()?;
         // A peer's phrase may name it. That of a blocked call is prescribed (ATIS-1000099).
         let is_shown = |phrase: &&str| {
             !self.media.hides_peers
@@ -371,78 +392,85 @@ impl CommonState {
 
     /// Starts building a response to the caller's INVITE that creates a dialog with our `tag`. Also returns its
     /// transaction.
-    pub(crate) fn reply_to_caller(
+    pub(crate) fn begin_response_to_caller(
         &mut self,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         (code, phrase): (u16, &[u8]),
         tag: &str,
     ) -> Option<(u32, MessageBuilder)> {
         let (server, flow) = self.caller.as_ref().map(|caller| (caller.server, caller.flow))?;
-        let mut reply = self.reply_as(server, code, phrase, tag)?;
+        let mut reply = self.begin_response(server, code, phrase, tag)?;
         reply.copy_ref(self.setup.invite.as_ref()?, &[Name::RecordRoute]);
-        reply.add(Name::Contact, self.contact(env, &flow, MediaSide::A));
-        reply.add(Name::Allow, self.allow(MediaSide::A));
-        Self::sign(env, &mut reply, Name::Server);
+        reply.add(Name::Contact, self.build_leg_contact(context, &flow, MediaSide::A));
+        reply.add(Name::Allow, self.allow_header_for(MediaSide::A));
+        Self::add_product_header(context, &mut reply, Name::Server);
         Some((server, reply))
     }
 
     /// Sends a serialised response, after applying the rules of its recipient's trunk.
-    pub(crate) fn respond(&mut self, env: &NodeContextWithTime<'_>, server: u32, code: u16, bytes: Bytes) {
+    pub(crate) fn send_response(&mut self, context: &NodeContextWithTime<'_>, server: u32, code: u16, bytes: Bytes) {
         let (code, bytes) = trunk_rules::sent_response(self, server, code, bytes);
         let bytes = sip_i::sent_response(self, server, code, bytes);
-        self.respond_as_is(env, server, code, bytes);
+        self.send_response_without_rules(context, server, code, bytes);
     }
 
     /// Sends a response to which the rules have been applied, because it is kept for retransmission.
-    pub(crate) fn respond_as_is(&mut self, env: &NodeContextWithTime<'_>, server: u32, code: u16, bytes: Bytes) {
+    pub(crate) fn send_response_without_rules(
+        &mut self,
+        context: &NodeContextWithTime<'_>,
+        server: u32,
+        code: u16,
+        bytes: Bytes,
+    ) {
         if let Some(caller) = self.caller.as_mut().filter(|it| it.server == server && (101..200).contains(&code))
             && !std::mem::replace(&mut caller.has_dialog, true)
-            && !matches!(self.out.back(), Some(Effect::Checkpoint(_)))
+            && !matches!(self.effects.back(), Some(Effect::Checkpoint(_)))
         {
-            self.out.push_back(Effect::Checkpoint(crate::effect::CheckpointKind::Provisional));
+            self.effects.push_back(Effect::Checkpoint(crate::effect::CheckpointKind::Provisional));
         }
         if code >= 200 {
             self.finish_party_request(server);
         }
-        let Some(server) = self.tx.server(server) else { return };
-        let action = server.respond(env.now.mono, code, bytes);
-        let (outline, to) = (server.outline, server.to);
-        self.perform(action, outline, to);
+        let Some(server) = self.transactions.server_by_id(server) else { return };
+        let action = server.send_response(context.now.mono, code, bytes);
+        let summary = server.summary;
+        let to = server.to;
+        self.execute_transaction_action(action, summary, to);
     }
 
     /// Answers the request of transaction `server` with status `code`, without a body or extra headers. Despite the
     /// name, `code` may be a 2xx.
-    pub(crate) fn refuse(&mut self, env: &NodeContextWithTime<'_>, server: u32, code: u16) {
-        self.refuse_with(env, server, code, |_| {});
+    pub(crate) fn respond_with_status(&mut self, context: &NodeContextWithTime<'_>, server: u32, code: u16) {
+        self.respond_with_headers(context, server, code, |_| {});
     }
 
-    /// Like [`Self::refuse`], with the headers that `fill` adds.
-    pub(crate) fn refuse_with(
+    /// Like [`Self::respond_with_status`], with the headers that `fill` adds.
+    pub(crate) fn respond_with_headers(
         &mut self,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         server: u32,
         code: u16,
         fill: impl FnOnce(&mut MessageBuilder),
     ) {
-        let Some(mut reply) = self.reply_as(server, code, b"", "") else { return };
+        let Some(mut reply) = self.begin_response(server, code, b"", "") else { return };
         fill(&mut reply);
-        self.respond(env, server, code, reply.finish());
+        self.send_response(context, server, code, reply.finish());
     }
 
     /// Rejects each pending request for which `status` returns a code.
-    pub(crate) fn refuse_each(
+    pub(crate) fn reject_pending_requests(
         &mut self,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         status: impl Fn(&Self, &ServerTransaction) -> Option<u16>,
     ) {
-        let open = self.tx.servers.iter().filter(|server| server.is_open());
+        let open = self.transactions.servers.iter().filter(|server| server.awaits_final_response());
         let open: SmallVec<[_; 4]> = open.filter_map(|server| Some((server.id, status(self, server)?))).collect();
-        open.into_iter().for_each(|(server, code)| self.refuse(env, server, code));
+        open.into_iter().for_each(|(server, code)| self.respond_with_status(context, server, code));
     }
 
     /// The call's own leg on `side`.
     pub(crate) fn leg(&self, side: MediaSide) -> Option<&Leg> {
-        Some(self.paths.first()?.leg(side))
+        Some(self.leg_pairs.first()?.leg(side))
     }
 
     /// Whether the party on `side` is another call, as after an attended transfer.
@@ -451,18 +479,20 @@ impl CommonState {
     }
 
     /// The party on one side of an answered call.
-    pub(crate) fn party(&self, side: MediaSide) -> Option<TrunkOrUser> {
-        self.source_of(self.leg(side)?)
+    pub(crate) fn party_on_side(&self, side: MediaSide) -> Option<TrunkOrUser> {
+        self.party_of_leg(self.leg(side)?)
     }
 
-    fn source_of(&self, leg: &Leg) -> Option<TrunkOrUser> {
-        self.sender_of(leg).cloned().or_else(|| self.resources.acquired_target(leg.attempt).map(TrunkOrUser::at))
+    fn party_of_leg(&self, leg: &Leg) -> Option<TrunkOrUser> {
+        self.party_that_sent_invite(leg)
+            .cloned()
+            .or_else(|| self.resources.acquired_target(leg.attempt).map(TrunkOrUser::from_attempt_target))
     }
 
-    /// Adds the `User-Agent` or `ServerTransaction` header.
-    pub(crate) fn sign(env: &NodeContextWithTime<'_>, builder: &mut MessageBuilder, name: Name) {
-        if !env.settings.user_agent.is_empty() {
-            builder.add(name, &env.settings.user_agent);
+    /// Adds the `User-Agent` or `Server` header.
+    pub(crate) fn add_product_header(context: &NodeContextWithTime<'_>, builder: &mut MessageBuilder, name: Name) {
+        if !context.settings.user_agent.is_empty() {
+            builder.add(name, &context.settings.user_agent);
         }
     }
 }
@@ -473,8 +503,8 @@ pub(crate) fn is_sips(uri: &str) -> bool {
 }
 
 /// Appends a number in hexadecimal, without leading zeros.
-pub(crate) fn push_hex(out: &mut String, number: u64) {
-    out.extend(hex(number).map(char::from));
+pub(crate) fn push_hex(effects: &mut String, number: u64) {
+    effects.extend(hex(number).map(char::from));
 }
 
 /// Where responses to a request go (RFC 3261 §18.2.2, RFC 3581 §4).

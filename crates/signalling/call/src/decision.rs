@@ -28,13 +28,13 @@ pub struct UndecidedCall<'a> {
 }
 
 impl<'a> UndecidedCall<'a> {
-    fn did(&self) -> Option<&'a Arc<Number>> {
+    fn dialled_did(&self) -> Option<&'a Arc<Number>> {
         self.view.number_from(self.origin, self.called)
     }
 
     /// The account of the dialled DID, or else that of the caller.
     fn account(&self) -> Option<&'a Name> {
-        match self.did() {
+        match self.dialled_did() {
             Some(did) => self.view.owner_of_did(did),
             None => self.origin.account(),
         }
@@ -45,7 +45,7 @@ impl<'a> UndecidedCall<'a> {
         let trunk = self.origin.trunk().map(|trunk| &trunk.name);
         self.view.tables().lookups().values().filter(move |row| {
             row.provides(LookupResult::Decision)
-                && row.applies_to(self.called, self.did().is_some(), trunk, self.account())
+                && row.applies_to(self.called, self.dialled_did().is_some(), trunk, self.account())
         })
     }
 
@@ -64,7 +64,7 @@ impl<'a> UndecidedCall<'a> {
         }
         let description = CallDescription {
             call_id,
-            is_inbound: self.did().is_some(),
+            is_inbound: self.dialled_did().is_some(),
             account: self.account().cloned(),
             trunk: self.origin.trunk().map(|trunk| trunk.name.clone()),
             user: if let CallOrigin::User(user) = self.origin { Some(user.name.clone()) } else { None },
@@ -83,7 +83,7 @@ impl<'a> UndecidedCall<'a> {
     ///
     /// # Errors
     /// Fails if it names a destination or trunk that the lookup may not choose for this call.
-    pub fn accept(&self, row: &Lookup, decision: &Decision) -> Result<AcceptedDecision, Failure> {
+    pub fn accept_decision(&self, row: &Lookup, decision: &Decision) -> Result<AcceptedDecision, Failure> {
         let mut accepted = AcceptedDecision::default();
         let to = decision.to.as_ref().filter(|to| **to != Destination::Number(self.called));
         if let Some(to) = to {
@@ -111,7 +111,7 @@ impl<'a> UndecidedCall<'a> {
             }
             return Ok(());
         }
-        if self.did().is_none() {
+        if self.dialled_did().is_none() {
             return Err("`to` of an outbound call is not a number");
         }
         // The call would reach another account, or a carrier, without a price.
@@ -144,7 +144,7 @@ impl<'a> UndecidedCall<'a> {
             return Err("`trunks` names a trunk that is not in the lookup's `routes`");
         }
         match to {
-            None if self.did().is_some() => {
+            None if self.dialled_did().is_some() => {
                 for trunk in trunks {
                     let destination = Destination::Trunk(trunk.as_str().into());
                     if !self.is_own_destination(&destination) {
@@ -212,7 +212,7 @@ pub(crate) fn list_changes(decision: &Decision, accepted: &AcceptedDecision) -> 
 
 /// Describes a decision for the SIP trace and `tandem route`.
 #[must_use]
-pub fn describe(decision: &AcceptedDecision) -> String {
+pub fn describe_decision(decision: &AcceptedDecision) -> String {
     let mut parts = Vec::new();
     if !decision.destinations.is_empty() {
         parts.push(format!("to {}", decision.destinations.join(" ")));

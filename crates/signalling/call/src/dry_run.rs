@@ -142,7 +142,9 @@ impl EssentialCallPlacer for DryRun {
                 let hops = peer::find_hops(cx.locals, &attempt.target);
                 let failure = match hops.iter().find(|hop| peer::has_listener(cx.locals, attempt.target.trunk(), hop)) {
                     Some(_) if attempt.target.trunk().is_some_and(|it| it.is_local_party()) => None,
-                    Some(hop) => invite.preview_to(cx, now, attempt, hop.clone()).and_then(|preview| preview.failure),
+                    Some(hop) => {
+                        invite.preview_invite_to_hop(cx, now, attempt, hop.clone()).and_then(|preview| preview.failure)
+                    }
                     None => Some(peer::NO_LISTENER_REASON),
                 };
                 let Some(why) = failure else { return Ok(()) };

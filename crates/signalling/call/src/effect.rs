@@ -71,7 +71,7 @@ pub enum Effect {
         /// Whether other attempts remain, and whether this is an emergency call.
         flags: AttemptFlags,
         /// The accounts that must have a channel for the call, besides that of `target`. The call keeps it while
-        /// [`crate::Call::accounts`] lists them.
+        /// [`crate::Call::accounts_with_channels`] lists them.
         payers: Box<[schema::Name]>,
         /// The credit that each paying account must have. Otherwise the result is
         /// [`crate::input::ChannelRefusal::Credit`].
@@ -164,16 +164,16 @@ pub enum Effect {
 impl Effect {
     /// Whether it sends an INVITE that starts a dialog.
     #[must_use]
-    pub fn dials(&self) -> bool {
-        matches!(self, Self::Send { outline, .. }
-            if outline.method == sip::Method::Invite && outline.code.is_none() && !outline.is_within)
+    pub fn sends_initial_invite(&self) -> bool {
+        matches!(self, Self::Send { outline: summary, .. }
+            if summary.method == sip::Method::Invite && summary.code.is_none() && !summary.is_within)
     }
 
     /// Whether this sends a final response other than 2xx to an INVITE.
     #[must_use]
     pub fn rejects_invite(&self) -> bool {
-        matches!(self, Self::Send { outline, .. }
-            if outline.method == sip::Method::Invite && outline.code.is_some_and(|code| code >= 300))
+        matches!(self, Self::Send { outline: summary, .. }
+            if summary.method == sip::Method::Invite && summary.code.is_some_and(|code| code >= 300))
     }
 }
 
@@ -299,7 +299,7 @@ pub struct RelayPortRequest {
 impl RelayPortRequest {
     /// Whether the party can reach the address already advertised, as far as the call can determine.
     #[must_use]
-    pub fn fits(&self) -> bool {
+    pub fn can_keep_advertised_address(&self) -> bool {
         self.held.is_some_and(|held| {
             held.is_ipv6() == self.peer.is_ipv6() && AddressScope::of(held.ip()) == AddressScope::of(self.peer)
         })
@@ -475,9 +475,9 @@ pub enum CheckpointKind {
     /// The answer is about to go to the caller.
     Answered,
     /// The caller's ACK arrived without changing the session. The checkpoint differs only in that the 2xx is no longer
-    /// pending ([`Checkpoint::acknowledged`]).
+    /// pending ([`Checkpoint::with_caller_ack`]).
     ///
-    /// [`Checkpoint::acknowledged`]: crate::Checkpoint::acknowledged
+    /// [`Checkpoint::with_caller_ack`]: crate::Checkpoint::acknowledged
     Acknowledged,
     /// The session changed through a re-INVITE, an UPDATE, a refresh or the answer to a late offer.
     SessionChanged,
@@ -488,7 +488,7 @@ pub enum CheckpointKind {
 impl CheckpointKind {
     /// Whether this checkpoint is taken during call setup, so that another one will soon supersede it.
     #[must_use]
-    pub const fn is_passing(self) -> bool {
+    pub const fn is_soon_superseded(self) -> bool {
         matches!(self, Self::Inviting | Self::Provisional | Self::Answered)
     }
 }

@@ -37,7 +37,8 @@ impl NextHop {
     /// The hop to an announcement. The call answers that leg itself, and no message is sent.
     #[must_use]
     pub fn to_announcement() -> Self {
-        let (flow, host) = (ANNOUNCEMENT_PSEUDO_FLOW, ANNOUNCEMENT_URI_HOST.into());
+        let flow = ANNOUNCEMENT_PSEUDO_FLOW;
+        let host = ANNOUNCEMENT_URI_HOST.into();
         Self {
             gateway: None,
             host,
@@ -52,13 +53,13 @@ impl NextHop {
 
     /// The Route header value that sends a request through an outbound proxy (RFC 3261 §8.1.2).
     #[must_use]
-    pub fn route_through(proxy: &str, transport: Transport) -> Arc<str> {
+    pub fn outbound_proxy_route(proxy: &str, transport: Transport) -> Arc<str> {
         let parameter = if transport == Transport::Udp { ["", ""] } else { [";transport=", transport.param()] };
         ["<sip:", proxy, parameter[0], parameter[1], ";lr>"].concat().into()
     }
 
     /// Begins a request to this hop outside a dialog.
-    pub(crate) fn request(&self, method: Method, uri: &str, via: String, max_forwards: u8) -> MessageBuilder {
+    pub(crate) fn begin_request(&self, method: Method, uri: &str, via: String, max_forwards: u8) -> MessageBuilder {
         let mut builder = MessageBuilder::request(method, uri).header(Name::Via, via);
         self.route.iter().for_each(|route| builder.add(Name::Route, route));
         builder.header(Name::MaxForwards, max_forwards)
@@ -70,12 +71,12 @@ impl NextHop {
     }
 
     /// The transport actually used to reach the hop.
-    pub(crate) fn carrier(&self) -> Transport {
+    pub(crate) fn actual_transport(&self) -> Transport {
         self.flow.map_or(self.transport, |flow| flow.transport)
     }
 
     /// Whether the hop is reached over WebSocket, like a WebRTC client.
-    pub(crate) fn is_web(&self) -> bool {
-        self.carrier().is_web()
+    pub(crate) fn is_websocket(&self) -> bool {
+        self.actual_transport().is_web()
     }
 }

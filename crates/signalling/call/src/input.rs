@@ -239,7 +239,7 @@ pub enum ChannelRefusal {
 impl Input {
     /// The side whose audio cannot be decrypted and the reason, if this input reports that.
     #[must_use]
-    pub const fn undecipherable(&self) -> Option<(MediaSide, &'static str)> {
+    pub const fn decryption_failure(&self) -> Option<(MediaSide, &'static str)> {
         if let Self::MediaInsecure { side, reason } = self {
             Some((*side, *reason))
         } else if let Self::MediaUnreadable(side) = self {

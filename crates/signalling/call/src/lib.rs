@@ -48,6 +48,7 @@ mod tcp_support;
 mod teardown;
 mod tentative;
 mod test_calls;
+mod timers;
 mod transfer;
 
 pub use self::core::actions::MAX_QUEUED_API_ACTIONS;

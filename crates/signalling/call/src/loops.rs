@@ -80,11 +80,12 @@ impl NumberPairLoopState {
         } else if now < self.held_until && self.held_call != notice.attempt {
             self.independent_until = now + LOOP_DELAY_EXEMPTION_TIME;
         } else {
-            (self.held_call, self.held_until) = (notice.attempt, now + GUARANTEED_LOOP_DELAY);
+            self.held_call = notice.attempt;
+            self.held_until = now + GUARANTEED_LOOP_DELAY;
         }
     }
 
-    fn judge(&self, now: Instant, customer: u64, steps: u8) -> LoopVerdict {
+    fn judge_new_call(&self, now: Instant, customer: u64, steps: u8) -> LoopVerdict {
         let pending = || self.pending.iter().filter(|it| now.since(it.sent) < LOOP_DETECTION_WINDOW);
         let is_second_round = pending().any(|it| it.notice.is_suspected);
         let may_be_cause = |it: &LoopTrackedAttempt| {
@@ -115,9 +116,9 @@ impl NumberPairLoopState {
 
 impl LoopDetectorState {
     /// Returns whether the notice concerns a tracked attempt.
-    fn apply(&mut self, now: Instant, notice: AttemptNotice) -> bool {
+    fn apply_notice(&mut self, now: Instant, notice: AttemptNotice) -> bool {
         if notice.stage() == AttemptStage::Sent {
-            self.sweep(now);
+            self.remove_expired(now);
             let has_room = self.pairs.len().max(self.attempts.len()) < MAX_LOOP_DETECTOR_ENTRIES;
             let pair = has_room.then(|| self.pairs.entry(notice.numbers).or_default());
             let Some(pair) = pair.filter(|pair| pair.pending.len() < MAX_LOOP_ATTEMPTS_PER_PAIR) else { return false };
@@ -142,7 +143,7 @@ impl LoopDetectorState {
         true
     }
 
-    fn sweep(&mut self, now: Instant) {
+    fn remove_expired(&mut self, now: Instant) {
         if now < self.next_sweep {
             return;
         }
@@ -162,9 +163,9 @@ impl LoopDetector {
     }
 
     /// Notes the stage of one of this node's attempts.
-    pub(crate) fn note(&self, now: Instant, notice: AttemptNotice) {
+    pub(crate) fn note_attempt_stage(&self, now: Instant, notice: AttemptNotice) {
         let mut state = self.lock();
-        if state.apply(now, notice)
+        if state.apply_notice(now, notice)
             && let Some(unsent) = state.unsent.as_mut().filter(|it| it.len() < MAX_LOOP_DETECTOR_ENTRIES)
         {
             unsent.push(notice);
@@ -172,22 +173,26 @@ impl LoopDetector {
     }
 
     /// Applies another node's notices.
-    pub fn receive(&self, now: Instant, notices: &[AttemptNotice]) {
+    pub fn apply_remote_notices(&self, now: Instant, notices: &[AttemptNotice]) {
         let mut state = self.lock();
-        notices.iter().for_each(|notice| _ = state.apply(now, *notice));
+        notices.iter().for_each(|notice| _ = state.apply_notice(now, *notice));
     }
 
     /// Takes the notices for the other nodes. Further ones are kept only if the node `has_peers`.
-    pub fn take_unsent(&self, has_peers: bool) -> Vec<AttemptNotice> {
+    pub fn take_unsent_notices(&self, has_peers: bool) -> Vec<AttemptNotice> {
         std::mem::replace(&mut self.lock().unsent, has_peers.then(Vec::new)).unwrap_or_default()
     }
 
     /// Judges a new `call`, which has been held for `steps` so far.
-    pub(crate) fn check(&self, now: Instant, call: AttemptNotice, steps: u8) -> LoopVerdict {
-        let verdict = self.lock().pairs.get(&call.numbers).map(|pair| pair.judge(now, call.customer, steps));
+    pub(crate) fn check_new_call(&self, now: Instant, call: AttemptNotice, steps: u8) -> LoopVerdict {
+        let verdict = self.lock().pairs.get(&call.numbers).map(|pair| pair.judge_new_call(now, call.customer, steps));
         match verdict {
-            Some(LoopVerdict::Hold) => self.note(now, AttemptNotice { stage: AttemptStage::Held.into(), ..call }),
-            Some(LoopVerdict::Reject) => self.note(now, AttemptNotice { stage: AttemptStage::Looped.into(), ..call }),
+            Some(LoopVerdict::Hold) => {
+                self.note_attempt_stage(now, AttemptNotice { stage: AttemptStage::Held.into(), ..call })
+            }
+            Some(LoopVerdict::Reject) => {
+                self.note_attempt_stage(now, AttemptNotice { stage: AttemptStage::Looped.into(), ..call })
+            }
             Some(LoopVerdict::Avoid(_)) | None => {}
         }
         verdict.unwrap_or(LoopVerdict::Avoid(SmallVec::new()))

@@ -34,9 +34,9 @@ mod voicemail;
 pub(crate) use at_relay::has_live_stream;
 pub(crate) use bridge::{ANNOUNCEMENT_PADDING, BridgeMember, MailboxSession, RecordingPauseReportState};
 pub(crate) use key_generator::MediaKeyGenerator;
-pub(crate) use keying::{KeyExchangeProperties, MediaSecurity, is_certified, is_keyed, is_shaken};
-pub(crate) use members::{BridgeCallState, JOIN_ANY_PARTY_WILDCARD, dismissal};
-pub(crate) use port_needs::place;
+pub(crate) use keying::{KeyExchangeProperties, MediaSecurity, has_fingerprint, has_usable_keys, uses_dtls_srtp};
+pub(crate) use members::{BridgeCallState, JOIN_ANY_PARTY_WILDCARD, build_dismissal};
+pub(crate) use port_needs::party_media_address;
 pub(crate) use recoding::lacks_common_codec;
 pub use recording::RecordingState;
 pub(crate) use recording::{CDR_REASON_RECORDING_FAILED, Recording};
@@ -75,22 +75,29 @@ struct PendingSdpOffer {
     session: Arc<SessionDescription>,
     /// A reliable provisional response carried an SDP answer to this offer. UPDATE is now allowed, and other forks may
     /// still answer (RFC 3262 §5).
-    settled: bool,
+    has_reliable_answer: bool,
     /// The SDP sent to the other side before this offer, which applies again if that side rejects the offer. Not
     /// checkpointed: a takeover sends new SDP anyway.
     #[serde(skip)]
-    former: Option<Bytes>,
+    previous_sent_sdp: Option<Bytes>,
     /// An answer was already applied to the relay, so a repetition needs no update.
     #[serde(skip)]
-    answered: bool,
+    is_applied_to_relay: bool,
     /// The offer was just received from a party, rather than being an earlier SDP that we repeat.
     #[serde(skip)]
     is_received: bool,
 }
 
 impl PendingSdpOffer {
-    const fn new(from: MediaSide, session: Arc<SessionDescription>, former: Option<Bytes>) -> Self {
-        Self { from, session, settled: false, former, answered: false, is_received: false }
+    const fn new(from: MediaSide, session: Arc<SessionDescription>, previous_sent_sdp: Option<Bytes>) -> Self {
+        Self {
+            from,
+            session,
+            has_reliable_answer: false,
+            previous_sent_sdp,
+            is_applied_to_relay: false,
+            is_received: false,
+        }
     }
 }
 
@@ -109,13 +116,13 @@ pub(crate) struct Media {
     codec: Arc<str>,
     /// Cache of an SDP body that was parsed before being processed as an offer.
     #[serde(skip)]
-    read: Option<Arc<SessionDescription>>,
+    cached_sdp: Option<Arc<SessionDescription>>,
     /// Pending relay updates for an unanswered offer.
     #[serde(skip)]
-    early: Vec<RelayStreamUpdate>,
+    early_relay_updates: Vec<RelayStreamUpdate>,
     /// The call was taken over, and this node's relay has not yet been configured with a negotiated session.
     #[serde(skip)]
-    resumes: bool,
+    resumes_after_takeover: bool,
     /// A party belongs to a carrier, so that neither may learn the other from SDP or SIP.
     #[serde(skip)]
     pub(crate) hides_peers: bool,
@@ -131,7 +138,7 @@ pub(crate) struct Media {
 }
 
 /// Copies a body, so that it does not keep its datagram's buffer alive.
-fn compact(body: &Bytes) -> Bytes {
+fn copy_body(body: &Bytes) -> Bytes {
     Bytes::copy_from_slice(body)
 }
 
@@ -141,34 +148,37 @@ impl Media {
     }
 
     /// The media of a call that has ended.
-    pub(crate) fn emptied(&self) -> Self {
+    pub(crate) fn for_ended_call(&self) -> Self {
         Self { hides_peers: self.hides_peers, ..Self::default() }
     }
 
     /// Sets the relay ports.
-    pub(crate) fn anchor(&mut self, ports: RelayStreamAddresses) {
+    pub(crate) fn set_relay_ports(&mut self, ports: RelayStreamAddresses) {
         self.ports = ports;
     }
 
     /// Sets the codecs that may be offered to legs A and B.
-    pub(crate) fn allow(&mut self, codecs: [AllowedCodecs; 2]) {
+    pub(crate) fn set_allowed_codecs(&mut self, codecs: [AllowedCodecs; 2]) {
         [self.legs[0].codecs, self.legs[1].codecs] = codecs;
     }
 
     /// Whether the media bypasses the relay.
-    pub(crate) fn bypasses(&self) -> bool {
+    pub(crate) fn bypasses_relay(&self) -> bool {
         self.ports.is_empty()
     }
 
     /// Whether a side's SDP has an address or a key that its previous one lacked, and that passes end to end.
-    pub(crate) fn moves(&self, side: MediaSide, body: &Bytes) -> bool {
-        let (Some(before), Ok(now)) = (self.received(side), SessionDescription::from_bytes(body.clone())) else {
+    pub(crate) fn changes_address_or_key(&self, side: MediaSide, body: &Bytes) -> bool {
+        let (Some(before), Ok(now)) =
+            (self.last_received_description(side), SessionDescription::from_bytes(body.clone()))
+        else {
             return false;
         };
         before.medias().zip(now.medias()).any(|(before, now)| {
-            let has_new_key =
-                key_lines::lines(&now).any(|new| key_lines::lines(&before).all(|old| old.keys != new.keys));
-            (self.bypasses() && before.rtp_address() != now.rtp_address()) || (has_new_key && !self.is_secured())
+            let has_new_key = key_lines::usable_crypto_lines(&now)
+                .any(|new| key_lines::usable_crypto_lines(&before).all(|old| old.keys != new.keys));
+            (self.bypasses_relay() && before.rtp_address() != now.rtp_address())
+                || (has_new_key && !self.may_terminate_srtp())
         })
     }
 
@@ -177,10 +187,11 @@ impl Media {
     }
 
     /// Resets the SDP state for a new dialog with the callee.
-    pub(crate) fn renew_callee(&mut self, seed: u64) {
+    pub(crate) fn reset_callee_leg(&mut self, seed: u64) {
         self.legs[MediaSide::B.index()] = LegMedia::new(seed);
         if let Some(offer) = &mut self.offer {
-            (offer.settled, offer.former) = (false, None);
+            offer.has_reliable_answer = false;
+            offer.previous_sent_sdp = None;
             if offer.from == MediaSide::B {
                 self.offer = None;
             }
@@ -190,95 +201,105 @@ impl Media {
     /// Makes a new offer from the last SDP received from side `from`, and returns it rewritten for the other side.
     /// `None` if `from` has sent no SDP or the rewrite fails.
     pub(crate) fn offer_again(&mut self, from: MediaSide) -> Option<Bytes> {
-        let received = self.received(from)?;
-        self.offer_read(from, Arc::new(received)).ok()
+        let received = self.last_received_description(from)?;
+        self.process_parsed_offer(from, Arc::new(received)).ok()
     }
 
     /// The side whose offer is waiting for an answer.
     pub(crate) fn open_offer(&self) -> Option<MediaSide> {
-        self.offer.as_ref().filter(|offer| !offer.settled).map(|offer| offer.from)
+        self.offer.as_ref().filter(|offer| !offer.has_reliable_answer).map(|offer| offer.from)
     }
 
     /// The last SDP sent to a side.
-    pub(crate) fn last(&self, side: MediaSide) -> Option<Bytes> {
+    pub(crate) fn last_sent_sdp(&self, side: MediaSide) -> Option<Bytes> {
         let leg = &self.legs[side.index()];
-        let sent = leg.local.last().or(leg.passed.as_deref()).cloned();
-        sent.or_else(|| Some(self.passing().pass(self.legs[side.other().index()].remote.as_ref()?)))
+        let sent = leg.local.last().or(leg.last_bypass_sdp.as_deref()).cloned();
+        sent.or_else(|| {
+            Some(self.end_to_end_keying().prepare_sdp_for_forwarding(self.legs[side.other().index()].remote.as_ref()?))
+        })
     }
 
     /// Parses SDP and caches the result, in case it is the next offer.
-    pub(crate) fn read(&mut self, body: Bytes) -> Result<Arc<SessionDescription>, SdpError> {
-        let known = self.read.take().filter(|read| *read.body() == body);
+    pub(crate) fn parse_and_cache_sdp(&mut self, body: Bytes) -> Result<Arc<SessionDescription>, SdpError> {
+        let known = self.cached_sdp.take().filter(|read| *read.body() == body);
         let session = known.map_or_else(|| SessionDescription::from_bytes(body).map(Arc::new), Ok)?;
-        self.read = Some(Arc::clone(&session));
+        self.cached_sdp = Some(Arc::clone(&session));
         Ok(session)
     }
 
     /// Clears the parse cache, which would otherwise keep a whole datagram alive.
-    pub(crate) fn put_away(&mut self) {
-        self.read = None;
+    pub(crate) fn clear_sdp_cache(&mut self) {
+        self.cached_sdp = None;
     }
 
     /// Processes an offer from `from` and returns the SDP for the other side.
-    pub(crate) fn offer(&mut self, from: MediaSide, body: &Bytes) -> Result<Bytes, SdpError> {
-        let session = self.read(body.clone())?;
-        self.put_away();
+    pub(crate) fn process_offer(&mut self, from: MediaSide, body: &Bytes) -> Result<Bytes, SdpError> {
+        let session = self.parse_and_cache_sdp(body.clone())?;
+        self.clear_sdp_cache();
         let aligned = self.align_offer(from, &session).map_or_else(|| Arc::clone(&session), Arc::new);
-        let out = self.offer_read(from, aligned)?;
+        let effects = self.process_parsed_offer(from, aligned)?;
         if let (Some(offer), Some(security)) = (&mut self.offer, &mut self.security) {
-            (offer.is_received, security.received) = (true, Some(session));
+            offer.is_received = true;
+            security.received = Some(session);
         }
-        Ok(out)
+        Ok(effects)
     }
 
-    /// Processes an offer like [`Self::offer`], for SDP that is already parsed and whose `m=` lines match the call's
+    /// Processes an offer like [`Self::process_offer`], for SDP that is already parsed and whose `m=` lines match the call's
     /// streams.
-    pub(crate) fn offer_read(&mut self, from: MediaSide, session: Arc<SessionDescription>) -> Result<Bytes, SdpError> {
+    pub(crate) fn process_parsed_offer(
+        &mut self,
+        from: MediaSide,
+        session: Arc<SessionDescription>,
+    ) -> Result<Bytes, SdpError> {
         let to = from.other();
-        let former = if self.bypasses() { self.last_passed(to) } else { self.legs[to.index()].local.last().cloned() };
-        let out = self.offer_to(from.other(), &session)?;
-        self.expect(from, &session);
+        let former =
+            if self.bypasses_relay() { self.last_bypass_sdp(to) } else { self.legs[to.index()].local.last().cloned() };
+        let effects = self.write_offer_with_allowed_codecs(from.other(), &session)?;
+        self.prepare_relay_for_offer(from, &session);
         self.offer = Some(PendingSdpOffer::new(from, session, former));
-        Ok(out)
+        Ok(effects)
     }
 
     /// Processes an answer from `from` and returns the SDP for the offerer. `is_final` closes the offer; `reliable`
     /// allows the next offer.
-    pub(crate) fn answer(
+    pub(crate) fn process_answer(
         &mut self,
-        out: &mut VecDeque<Effect>,
+        effects: &mut VecDeque<Effect>,
         from: MediaSide,
         body: &Bytes,
         reliable: bool,
         is_final: bool,
     ) -> Result<Bytes, SdpError> {
         let offer = self.offer.as_ref().filter(|offer| offer.from != from).ok_or(SdpError::NoOffer)?;
-        let (offerer, offered, answered) = (offer.from, offer.session.clone(), offer.answered);
+        let offerer = offer.from;
+        let offered = offer.session.clone();
+        let answered = offer.is_applied_to_relay;
         // The relay must see an offer before its answer, which a local party gives at once.
-        out.extend(std::iter::from_fn(|| self.poll_early()));
+        effects.extend(std::iter::from_fn(|| self.poll_early_relay_update()));
         // A new offer updates the relay even if it repeats the last one, because its sender may now be behind another
         // NAT.
         let is_repeated = answered
             && self.legs[from.index()].remote.as_ref() == Some(body)
             && self.legs[offerer.index()].remote.as_ref() == Some(offered.body());
         let description = if is_repeated {
-            self.last(offerer).ok_or(SdpError::NoOffer)?
+            self.last_sent_sdp(offerer).ok_or(SdpError::NoOffer)?
         } else {
-            self.exchange(out, offerer, &offered, body)?
+            self.complete_exchange(effects, offerer, &offered, body)?
         };
         if let Some(offer) = &mut self.offer {
-            offer.settled |= reliable;
-            offer.answered = true;
+            offer.has_reliable_answer |= reliable;
+            offer.is_applied_to_relay = true;
         }
         if is_final {
-            self.take_offer();
+            self.take_pending_offer();
         }
         Ok(description)
     }
 
-    fn exchange(
+    fn complete_exchange(
         &mut self,
-        out: &mut VecDeque<Effect>,
+        effects: &mut VecDeque<Effect>,
         offerer: MediaSide,
         offer: &SessionDescription,
         body: &Bytes,
@@ -286,9 +307,9 @@ impl Media {
         let answer = self.read_answer(offerer.other(), offer, body)?;
         self.check_keys(offerer.other(), &answer)?;
         let description = self.write_answer(offerer, offer, &answer)?;
-        self.update_media(out, offerer, (offer, &answer));
-        self.set_received(offerer, offer, false);
-        self.set_received(offerer.other(), &answer, true);
+        self.update_media(effects, offerer, (offer, &answer));
+        self.set_received_sdp(offerer, offer, false);
+        self.set_received_sdp(offerer.other(), &answer, true);
         self.offerer = offerer;
         Ok(description)
     }
@@ -296,16 +317,18 @@ impl Media {
     /// Closes the open offer when no final SDP answer will arrive. An early answer stays in effect; without one, the
     /// previous session applies again.
     pub(crate) fn close_offer(&mut self) {
-        if let Some(PendingSdpOffer { from, settled: false, former: Some(former), .. }) = self.take_offer() {
-            if self.bypasses() {
-                self.pass_to(from.other(), former);
+        if let Some(PendingSdpOffer { from, has_reliable_answer: false, previous_sent_sdp: Some(former), .. }) =
+            self.take_pending_offer()
+        {
+            if self.bypasses_relay() {
+                self.write_bypass_sdp(from.other(), former);
             } else {
                 self.legs[from.other().index()].local.take_back(&former);
             }
         }
     }
 
-    fn take_offer(&mut self) -> Option<PendingSdpOffer> {
+    fn take_pending_offer(&mut self) -> Option<PendingSdpOffer> {
         if let Some(security) = &mut self.security {
             security.received = None;
         }
@@ -319,7 +342,7 @@ impl Media {
 
     /// Reopens an earlier SDP offer from side `from`, so that a fork that has seen only this offer can answer it after
     /// another fork has answered later offers.
-    pub(crate) fn reopen(&mut self, from: MediaSide, session: Arc<SessionDescription>) {
+    pub(crate) fn reopen_offer(&mut self, from: MediaSide, session: Arc<SessionDescription>) {
         self.offer = Some(PendingSdpOffer::new(from, session, None));
     }
 
@@ -349,22 +372,28 @@ impl Media {
         received: Option<&SessionDescription>,
     ) -> Result<Bytes, SdpError> {
         let plan = SdpRewritePlan { offer: Some(offer), is_anonymous: self.hides_peers, ..SdpRewritePlan::default() };
-        let mut keyed = self.key_answer(to, offer, answer);
+        let mut keyed = self.build_answer_keying(to, offer, answer);
         if let (Some(peer), Some(received)) = (&mut keyed.dtls, received) {
             peer.layout = Some(received.clone());
         }
-        let recoded = self.recoding().and_then(|services| services.answer(to, offer, answer, &self.history(to)));
-        let recoded = self.with_music(to.other(), recoded.as_ref().unwrap_or(answer)).or(recoded);
+        let recoded = self
+            .per_leg_services()
+            .and_then(|services| services.recode_answer(to, offer, answer, &self.last_exchanged_sdp(to)));
+        let recoded = self.with_hold_music_direction(to.other(), recoded.as_ref().unwrap_or(answer)).or(recoded);
         let recoded = self.with_preconditions(to, recoded.as_ref().unwrap_or(answer), Some(offer)).or(recoded);
         self.write_sdp(to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
     }
 
-    fn history(&self, side: MediaSide) -> LastExchangedSdp {
-        LastExchangedSdp { sent: self.sent(side), received: self.received(side) }
+    fn last_exchanged_sdp(&self, side: MediaSide) -> LastExchangedSdp {
+        LastExchangedSdp { sent: self.last_sent_description(side), received: self.last_received_description(side) }
     }
 
     /// Writes an offer for the party on `to`, with the codecs that it may be offered.
-    pub(crate) fn offer_to(&mut self, to: MediaSide, session: &SessionDescription) -> Result<Bytes, SdpError> {
+    pub(crate) fn write_offer_with_allowed_codecs(
+        &mut self,
+        to: MediaSide,
+        session: &SessionDescription,
+    ) -> Result<Bytes, SdpError> {
         self.write_offer(to, session, &self.legs[to.index()].codecs.clone(), false)
     }
 
@@ -376,16 +405,18 @@ impl Media {
         codecs: &AllowedCodecs,
         repeats: bool,
     ) -> Result<Bytes, SdpError> {
-        let histories = || [to, to.other()].map(|side| self.history(side));
-        match self.recoding().and_then(|services| services.offer(to, session, codecs, &histories())) {
-            Some(recoded) => self.write_formats(to, &recoded, &recoding::widened(codecs, &recoded), repeats),
-            None => self.write_formats(to, session, codecs, repeats),
+        let histories = || [to, to.other()].map(|side| self.last_exchanged_sdp(side));
+        match self.per_leg_services().and_then(|services| services.recode_offer(to, session, codecs, &histories())) {
+            Some(recoded) => {
+                self.write_offer_with_codecs(to, &recoded, &recoding::allow_recoded_formats(codecs, &recoded), repeats)
+            }
+            None => self.write_offer_with_codecs(to, session, codecs, repeats),
         }
     }
 
     /// Writes an offer with those of its formats that are in `codecs`, keeping all of the receiver's existing m= lines
     /// (RFC 3264 §8).
-    fn write_formats(
+    fn write_offer_with_codecs(
         &mut self,
         to: MediaSide,
         session: &SessionDescription,
@@ -393,15 +424,16 @@ impl Media {
         repeats: bool,
     ) -> Result<Bytes, SdpError> {
         // In a bridge a hold concerns only its own leg. It continues if the offer only `repeats` the session.
-        let own_hold = || Some(self.sent(to)?.live_audio()?.1.direction()).filter(|it| repeats && !it.sends());
-        let direction = self.has_company().then(|| own_hold().unwrap_or(MediaDirection::SendRecv));
-        let reordered = self.decodable_first(session);
+        let own_hold =
+            || Some(self.last_sent_description(to)?.live_audio()?.1.direction()).filter(|it| repeats && !it.sends());
+        let direction = self.has_speaking_member().then(|| own_hold().unwrap_or(MediaDirection::SendRecv));
+        let reordered = self.put_decodable_codec_first(session);
         let session = reordered.as_ref().unwrap_or(session);
-        let with_music = self.with_music(to.other(), session);
+        let with_music = self.with_hold_music_direction(to.other(), session);
         let session = with_music.as_ref().unwrap_or(session);
         let with_preconditions = self.with_preconditions(to, session, None);
         let session = with_preconditions.as_ref().unwrap_or(session);
-        let keyed = self.key_offer(to, session)?;
+        let keyed = self.build_offer_keying(to, session)?;
         let local = &self.legs[to.index()].local;
         let plan = SdpRewritePlan {
             codecs: codecs.as_deref(),
@@ -425,31 +457,37 @@ impl Media {
         keyed: &SdpKeying,
     ) -> Result<Bytes, SdpError> {
         match self.ports.first() {
-            Some(first) => {
-                rewrite(&mut self.legs[to.index()].local, &self.ports, first[to.index()].ip(), to, session, plan, keyed)
-            }
-            None => Ok(self.pass_to(to, compact(&keyed.pass(session.body())))),
+            Some(first) => rewrite_sdp(
+                &mut self.legs[to.index()].local,
+                &self.ports,
+                first[to.index()].ip(),
+                to,
+                session,
+                plan,
+                keyed,
+            ),
+            None => Ok(self.write_bypass_sdp(to, copy_body(&keyed.prepare_sdp_for_forwarding(session.body())))),
         }
     }
 
     /// The last SDP sent to a party whose media bypasses the relay; `None` before its first exchange is complete.
-    fn last_passed(&self, to: MediaSide) -> Option<Bytes> {
-        self.legs[to.index()].remote.as_ref().and_then(|_| self.last(to))
+    fn last_bypass_sdp(&self, to: MediaSide) -> Option<Bytes> {
+        self.legs[to.index()].remote.as_ref().and_then(|_| self.last_sent_sdp(to))
     }
 
     /// Returns `body` for a party whose media bypasses the relay, with the origin that it expects.
-    fn pass_to(&mut self, to: MediaSide, body: Bytes) -> Bytes {
-        let Some(previous) = self.last_passed(to) else { return body };
+    fn write_bypass_sdp(&mut self, to: MediaSide, body: Bytes) -> Bytes {
+        let Some(previous) = self.last_bypass_sdp(to) else { return body };
         let body = bypass::continue_origin(&previous, &body).unwrap_or(body);
         if body != previous {
-            self.legs[to.index()].passed = Some(Box::new(body.clone()));
+            self.legs[to.index()].last_bypass_sdp = Some(Box::new(body.clone()));
         }
         body
     }
 }
 
 /// Rewrites SDP for the leg on side `to`, whose first relay port has `address`.
-fn rewrite(
+fn rewrite_sdp(
     local: &mut LocalDescription,
     ports: &[[SocketAddr; 2]],
     address: IpAddr,
@@ -462,22 +500,23 @@ fn rewrite(
         .medias()
         .enumerate()
         .map(|(index, media)| match (media.protocol(), ports.get(index)) {
-            _ if keyed.refuses(index) => MediaSectionHandling::Reject,
+            _ if keyed.rejects_stream(index) => MediaSectionHandling::Reject,
             (MediaProtocol::Connection, _) => MediaSectionHandling::Pass,
             (_, None) => MediaSectionHandling::Reject,
             // DTLS-SRTP must terminate on this node.
-            (MediaProtocol::DtlsSrtp, _) if !keyed.is_own(index) => MediaSectionHandling::Reject,
+            (MediaProtocol::DtlsSrtp, _) if !keyed.terminates_srtp(index) => MediaSectionHandling::Reject,
             (
                 MediaProtocol::Rtp | MediaProtocol::Srtp | MediaProtocol::DtlsSrtp | MediaProtocol::Datagrams,
                 Some(ports),
             ) => MediaSectionHandling::Relay(RelayMediaAddress { rtp: ports[to.index()], rtcp: None }),
         })
         .collect();
-    let (keying, beside) = (&keyed.streams, &keyed.session);
+    let keying = &keyed.streams;
+    let beside = &keyed.session;
     let dtls_leg = keyed.dtls.as_ref().map(|peer| DtlsLeg {
         layout: peer.layout.as_ref(),
-        audio: peer.received.as_ref().and_then(handshake::audio),
-        video: peer.received.as_ref().and_then(handshake::video).map(|(_, video)| video),
+        audio: peer.received.as_ref().and_then(handshake::dtls_audio_stream),
+        video: peer.received.as_ref().and_then(handshake::bundled_video_stream).map(|(_, video)| video),
         is_webrtc: peer.is_webrtc,
         bundles: peer.bundles,
     });
@@ -493,11 +532,11 @@ mod tests {
         let body = |port: u16| Bytes::from(format!("v=0\r\nc=IN IP4 192.0.2.1\r\nm=audio {port} RTP/AVP 8\r\n"));
         let mut media = Media::new([1, 2]);
         let offered = |media: &Media| media.offer.as_ref().map(|offer| Arc::clone(&offer.session));
-        let read = media.read(body(4000)).expect("it reads");
-        media.offer(MediaSide::A, &body(4000)).expect("it is passed on");
+        let read = media.parse_and_cache_sdp(body(4000)).expect("it reads");
+        media.process_offer(MediaSide::A, &body(4000)).expect("it is passed on");
         assert!(offered(&media).is_some_and(|session| Arc::ptr_eq(&session, &read)));
-        media.read(body(4000)).expect("it reads");
-        media.offer(MediaSide::A, &body(5000)).expect("it is passed on");
+        media.parse_and_cache_sdp(body(4000)).expect("it reads");
+        media.process_offer(MediaSide::A, &body(5000)).expect("it is passed on");
         assert_eq!(offered(&media).map(|session| session.body().clone()), Some(body(5000)));
     }
 }

@@ -122,7 +122,7 @@ pub enum IdentificationMethod {
 }
 
 impl SourceOrDestination {
-    pub(crate) fn at(target: &AttemptTarget) -> Self {
+    pub(crate) fn from_attempt_target(target: &AttemptTarget) -> Self {
         match target {
             AttemptTarget::Trunk(trunk) => Self::Trunk(trunk.name.clone()),
             AttemptTarget::Registered(trunk) => Self::Registered(trunk.name.clone()),
@@ -132,10 +132,10 @@ impl SourceOrDestination {
 }
 
 impl TraceNote {
-    pub(crate) fn attempt(number: u32, plan: &Attempt) -> Self {
+    pub(crate) fn for_attempt(number: u32, plan: &Attempt) -> Self {
         Self::Attempt {
             number,
-            to: SourceOrDestination::at(&plan.target),
+            to: SourceOrDestination::from_attempt_target(&plan.target),
             plan: plan.plan.clone(),
             prefix: plan.prefix.to_string().into(),
             forwarded_by: plan

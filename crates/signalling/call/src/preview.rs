@@ -6,7 +6,7 @@ use crate::core::attempt::CallAttempt;
 use crate::core::resources::GrantedHops;
 use crate::effect::Effect;
 use crate::id::CallId;
-use crate::identity::asserted::escaped;
+use crate::identity::asserted::escape_user_part;
 use crate::identity::source::TrunkOrUser;
 use crate::input::NextHop;
 use crate::note::TraceNote;
@@ -59,19 +59,24 @@ pub struct OutgoingInvitePreview {
 impl PreviewCallerInvite<'_> {
     /// The INVITE that `attempt` sends to its first gateway; `None` if the sample's headers make no valid request.
     #[must_use]
-    pub fn preview(&self, cx: &NodeContext<'_>, now: Now, attempt: &Attempt) -> Option<OutgoingInvitePreview> {
-        self.preview_to(cx, now, attempt, hop(attempt))
+    pub fn preview_outgoing_invite(
+        &self,
+        cx: &NodeContext<'_>,
+        now: Now,
+        attempt: &Attempt,
+    ) -> Option<OutgoingInvitePreview> {
+        self.preview_invite_to_hop(cx, now, attempt, preview_hop(attempt))
     }
 
-    /// Like [`Self::preview`], for a given hop.
-    pub(crate) fn preview_to(
+    /// Like [`Self::preview_outgoing_invite`], for a given hop.
+    pub(crate) fn preview_invite_to_hop(
         &self,
         cx: &NodeContext<'_>,
         now: Now,
         attempt: &Attempt,
         hop: NextHop,
     ) -> Option<OutgoingInvitePreview> {
-        let env = NodeContextWithTime::new(cx, now);
+        let context = NodeContextWithTime::new(cx, now);
         let source = match self.origin {
             CallOrigin::Trunk(trunk) => TrunkOrUser::Trunk(Arc::new(trunk.clone())),
             CallOrigin::User(user) => TrunkOrUser::User(Arc::new(user.clone())),
@@ -79,44 +84,44 @@ impl PreviewCallerInvite<'_> {
         let mut core = CommonState::new(CallId { shard: 0, epoch: 0, call: 0 }, 0);
         let remote = SocketAddr::new(PREVIEW_PLACEHOLDER_IP, Transport::Udp.default_port());
         let flow = Flow::new(Transport::Udp, remote, remote);
-        let invite = Arc::new(self.invite(source.srtp())?);
-        arriving::adopt(&mut core, &env, source, 0, &invite, &flow).ok()?;
+        let invite = Arc::new(self.build_invite(source.srtp_policy())?);
+        arriving::adopt_caller(&mut core, &context, source, 0, &invite, &flow).ok()?;
         if self.is_emergency {
-            crate::setup::emergency::prepare(&mut core, &env, &routing::PlannedAttempts::default());
+            crate::setup::emergency::prepare_call(&mut core, &context, &routing::PlannedAttempts::default());
         } else {
-            portability::read_invite(&mut core, &env);
+            portability::read_invite(&mut core, &context);
         }
         let caller = core.caller.as_mut()?;
-        caller.emergency = self.is_emergency;
+        caller.is_emergency = self.is_emergency;
         if let Some(decision) = self.decision {
             caller.findings.get_or_insert_default().decision = Some(Box::new(decision.clone()));
             caller.present_decided_number();
         }
         let mut attempt = CallAttempt::new(1, attempt.clone(), now, now.mono);
         attempt.flags.is_emergency = self.is_emergency;
-        attempt.hops = GrantedHops::unchecked(vec![hop]);
-        write_invite::prepare(&mut core, &env, &mut attempt);
-        if let Some(streams) = offer::prepare(&mut core, &env, &mut attempt) {
-            core.resources.anchored(true);
-            core.media.anchor(
+        attempt.hops = GrantedHops::without_grant(vec![hop]);
+        write_invite::prepare_attempt(&mut core, &context, &mut attempt);
+        if let Some(streams) = offer::prepare_media(&mut core, &context, &mut attempt) {
+            core.resources.on_relay_ports_result(true);
+            core.media.set_relay_ports(
                 streams
                     .iter()
                     .map(|_| [SocketAddr::new(PREVIEW_PLACEHOLDER_IP, PREVIEW_PLACEHOLDER_RELAY_PORT); 2])
                     .collect(),
             );
         }
-        let failure = write_invite::invite(&mut core, &env, &mut attempt).err();
-        let failure = failure.map(|failure| match core.setup.unfit {
-            Some(unfit) => unfit.reason(),
+        let failure = write_invite::send_or_wake(&mut core, &context, &mut attempt).err();
+        let failure = failure.map(|failure| match core.setup.media_mismatch {
+            Some(unfit) => unfit.cdr_reason(),
             None if matches!(failure, AttemptFailure::Transport) => {
                 "this node has no listener for the trunk's transport and `local_address`"
             }
             None => failure.reject().reason,
         });
         let mut preview = OutgoingInvitePreview { failure, ..OutgoingInvitePreview::default() };
-        for effect in core.out {
+        for effect in core.effects {
             if let Effect::Send { bytes, .. } = effect {
-                preview.invite = bytes.split_inclusive(|byte| *byte == b'\n').map(shown).collect();
+                preview.invite = bytes.split_inclusive(|byte| *byte == b'\n').map(format_invite_line).collect();
             } else if let Effect::Note(note @ TraceNote::Rule { .. }) = effect {
                 preview.notes.push(note);
             }
@@ -124,8 +129,8 @@ impl PreviewCallerInvite<'_> {
         Some(preview)
     }
 
-    fn invite(&self, srtp: Srtp) -> Option<Message> {
-        let uri = |user: &str| format!("sip:{}@{PREVIEW_PLACEHOLDER_IP}", escaped(user));
+    fn build_invite(&self, srtp: Srtp) -> Option<Message> {
+        let uri = |user: &str| format!("sip:{}@{PREVIEW_PLACEHOLDER_IP}", escape_user_part(user));
         let caller = uri(if self.caller.is_empty() { "unknown" } else { self.caller });
         let mut builder = MessageBuilder::request(Method::Invite, &uri(self.called))
             .header(Name::Via, format_args!("SIP/2.0/UDP {PREVIEW_PLACEHOLDER_IP};branch=z9hG4bK1"))
@@ -152,7 +157,7 @@ fn usual_offer(srtp: Srtp) -> String {
 }
 
 /// A line of the INVITE as text. Binary data, such as ISUP, is written in hexadecimal.
-fn shown(line: &[u8]) -> String {
+fn format_invite_line(line: &[u8]) -> String {
     let line = line.strip_suffix(b"\r\n").unwrap_or(line);
     let is_text = |text: &&str| !text.contains(|sign: char| sign.is_control() && !sign.is_ascii_whitespace());
     let Some(text) = str::from_utf8(line).ok().filter(is_text) else {
@@ -168,7 +173,7 @@ fn shown(line: &[u8]) -> String {
 }
 
 /// The first gateway, or a stand-in for a registered contact. Names are not resolved.
-fn hop(attempt: &Attempt) -> NextHop {
+fn preview_hop(attempt: &Attempt) -> NextHop {
     let egress = attempt.target.trunk().and_then(|trunk| trunk.egress.as_ref());
     let gateway = egress.and_then(|egress| egress.gateways.iter().min_by_key(|gateway| gateway.priority));
     let transport = match gateway.map(|gateway| gateway.transport).unwrap_or_default() {
@@ -176,13 +181,13 @@ fn hop(attempt: &Attempt) -> NextHop {
         schema::Transport::Tcp => Transport::Tcp,
         schema::Transport::Tls => Transport::Tls,
     };
-    let proxy = egress.and_then(|egress| egress.proxy.as_deref()).filter(|_| gateway.is_some());
+    let proxy = if gateway.is_some() { egress.and_then(|egress| egress.proxy.as_deref()) } else { None };
     let ip = gateway.and_then(|gateway| gateway.host_port().0.parse().ok()).unwrap_or(PREVIEW_PLACEHOLDER_IP);
     NextHop {
         gateway: gateway.map(|gateway| gateway.address.clone()),
         host: gateway.map_or_else(|| "contact.invalid".into(), |gateway| gateway.address.clone()),
         uri: None,
-        route: proxy.map(|proxy| NextHop::route_through(proxy, transport)),
+        route: proxy.map(|proxy| NextHop::outbound_proxy_route(proxy, transport)),
         transport,
         remote: SocketAddr::new(ip, transport.default_port()),
         flow: None,

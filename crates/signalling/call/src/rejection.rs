@@ -1,5 +1,7 @@
 //! Classifies how the setup of a call ended, for the metrics per customer.
 
+use sip::{q850, status};
+
 /// How the setup of an authenticated call ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SetupResult {
@@ -14,7 +16,19 @@ pub enum SetupResult {
 impl SetupResult {
     /// The result of a call whose caller was sent the failure status `code`.
     pub(crate) const fn of_failure(code: u16) -> Self {
-        if matches!(code, 480 | 486 | 487 | 600 | 603 | 607) { Self::Unanswered } else { Self::Failed }
+        if matches!(
+            code,
+            status::TEMPORARILY_UNAVAILABLE
+                | status::BUSY_HERE
+                | status::REQUEST_TERMINATED
+                | status::BUSY_EVERYWHERE
+                | status::DECLINE
+                | status::UNWANTED
+        ) {
+            Self::Unanswered
+        } else {
+            Self::Failed
+        }
     }
 }
 
@@ -22,19 +36,23 @@ impl SetupResult {
 /// timeout. `is_routed` means that an attempt had begun, so that a lack of channels is the callee's.
 pub(crate) const fn reason_of(code: u16, q850: u16, is_routed: bool) -> Option<&'static str> {
     Some(match (code, q850) {
-        (480, 20) => "not_registered",
-        (480, 19) => return None,
-        (402, _) => "credit",
-        (403, _) | (480, 21) => "blocked",
-        (404, 3) => "no_route",
-        (404 | 484, _) => "invalid_number",
-        (482 | 483, _) => "loop",
-        (488, _) => "media",
-        (400 | 420 | 422, _) => "bad_request",
-        (503, 34) | (486, 17) if is_routed => "egress_capacity",
-        (503, 34) => "channels",
-        (503, 42) => "cps",
-        (408, _) | (503, 38) => "unreachable",
+        (status::TEMPORARILY_UNAVAILABLE, q850::SUBSCRIBER_ABSENT) => "not_registered",
+        (status::TEMPORARILY_UNAVAILABLE, q850::NO_ANSWER) => return None,
+        (status::PAYMENT_REQUIRED, _) => "credit",
+        (status::FORBIDDEN, _) | (status::TEMPORARILY_UNAVAILABLE, q850::CALL_REJECTED) => "blocked",
+        (status::NOT_FOUND, q850::NO_ROUTE_TO_DESTINATION) => "no_route",
+        (status::NOT_FOUND | status::ADDRESS_INCOMPLETE, _) => "invalid_number",
+        (status::LOOP_DETECTED | status::TOO_MANY_HOPS, _) => "loop",
+        (status::NOT_ACCEPTABLE_HERE, _) => "media",
+        (status::BAD_REQUEST | status::BAD_EXTENSION | status::SESSION_INTERVAL_TOO_SMALL, _) => "bad_request",
+        (status::SERVICE_UNAVAILABLE, q850::NO_CIRCUIT_AVAILABLE) | (status::BUSY_HERE, q850::USER_BUSY)
+            if is_routed =>
+        {
+            "egress_capacity"
+        }
+        (status::SERVICE_UNAVAILABLE, q850::NO_CIRCUIT_AVAILABLE) => "channels",
+        (status::SERVICE_UNAVAILABLE, q850::SWITCHING_EQUIPMENT_CONGESTION) => "cps",
+        (status::REQUEST_TIMEOUT, _) | (status::SERVICE_UNAVAILABLE, q850::NETWORK_OUT_OF_ORDER) => "unreachable",
         _ => "unavailable",
     })
 }

@@ -18,7 +18,7 @@ impl<'m> MessageBeforeTrunkRules<'m> {
         Self { message, parts: message.body_parts() }
     }
 
-    pub(crate) fn draft(&self) -> EditableMessage<'_> {
+    pub(crate) fn to_editable(&self) -> EditableMessage<'_> {
         let body = self.parts.iter().map(|part| BodyPart {
             content_type: &part.content_type,
             headers: part.headers.iter().map(|(name, value)| Header { name, value: value.into() }).collect(),
@@ -31,8 +31,12 @@ impl<'m> MessageBeforeTrunkRules<'m> {
         }
     }
 
-    /// The message as rules have changed it from `old`, its [`Self::draft`]; `None` if they have not.
-    pub(crate) fn rewritten<'d>(&self, old: &EditableMessage<'d>, new: EditableMessage<'d>) -> Option<Bytes> {
+    /// The message as rules have changed it from `old`, its [`Self::to_editable`]; `None` if they have not.
+    pub(crate) fn serialise_if_changed<'d>(
+        &self,
+        old: &EditableMessage<'d>,
+        new: EditableMessage<'d>,
+    ) -> Option<Bytes> {
         if new == *old {
             return None;
         }
@@ -87,11 +91,11 @@ fn rewritten_probe(trunk: &Trunk, request: &Bytes) -> Option<Bytes> {
     let request = Message::parse(request.clone()).ok()?;
     let phases = [if request.method() == Method::Register { MessagePhase::Register } else { MessagePhase::Options }];
     let original = MessageBeforeTrunkRules::new(&request);
-    let old = original.draft();
+    let old = original.to_editable();
     let mut new = old.clone();
     let scope = MessageScope { phases: &phases, is_our_request: true, ..MessageScope::default() };
     rules.apply(&scope, &mut new, &|variable| {
-        username(trunk).filter(|_| *variable == Variable::Username).map(Cow::from)
+        if *variable == Variable::Username { username(trunk).map(Cow::from) } else { None }
     });
-    original.rewritten(&old, new)
+    original.serialise_if_changed(&old, new)
 }

@@ -105,7 +105,7 @@ pub struct Settings {
 impl Settings {
     /// Begins the digest authentication of a request from `source` in `realm`.
     #[must_use]
-    pub fn authenticate<'a>(
+    pub fn begin_digest_exchange<'a>(
         &'a self,
         view: &View,
         now: Now,

@@ -1,7 +1,7 @@
 //! SIPREC (RFC 7866): the call is the client of a recording session, a further dialog that sends each leg's audio to a
 //! recorder. It has one session per recorder.
 //!
-//! The call's states know nothing of it. After each input, [`update`] compares the session with the call (answered,
+//! The call's states know nothing of it. After each input, [`update_sessions`] compares the session with the call (answered,
 //! paused, who the parties are) and sends whatever request brings it up to date.
 
 mod client;
@@ -46,24 +46,24 @@ fn each_session(core: &mut CommonState, mut act: impl FnMut(&mut SiprecSession, 
 }
 
 /// Starts the recording sessions that an answered call needs, and takes each session's next step.
-pub(crate) fn update(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+pub(crate) fn update_sessions(core: &mut CommonState, context: &NodeContextWithTime<'_>) {
     // The recorder stays with the former node for as long as the call may go back there.
     if core.takeover.is_tentative {
         return;
     }
-    for recorder in core.media.recorders() {
+    for recorder in core.media.recorder_trunks() {
         if sessions(core).all(|session| *session.trunk.name != *recorder) {
-            core.siprec.get_or_insert_default().push(SiprecSession::new(env, recorder, Participants::default()));
+            core.siprec.get_or_insert_default().push(SiprecSession::new(context, recorder, Participants::default()));
         }
     }
-    each_session(core, |session, core| session.update(core, env));
+    each_session(core, |session, core| session.advance_session(core, context));
 }
 
-/// When [`update`] is due.
+/// When [`update_sessions`] is due.
 pub(crate) fn poll_timeout(core: &CommonState) -> Option<Instant> {
     let timers = sessions(core).flat_map(|session| {
         let is_timed = match session.awaited {
-            SiprecWait::Time => core.resources.is_anchored() && !core.takeover.is_tentative,
+            SiprecWait::Time => core.resources.has_relay_ports() && !core.takeover.is_tentative,
             SiprecWait::Response(_) => true,
             SiprecWait::Hops | SiprecWait::Ports => false,
         };
@@ -72,13 +72,14 @@ pub(crate) fn poll_timeout(core: &CommonState) -> Option<Instant> {
     timers.flatten().min()
 }
 
-pub(crate) fn on_reply(core: &mut CommonState, env: &NodeContextWithTime<'_>, (recorder, reply): (Name, Reply)) {
+pub(crate) fn on_reply(core: &mut CommonState, context: &NodeContextWithTime<'_>, (recorder, reply): (Name, Reply)) {
     each_session(core, |session, core| match (&reply, session.awaited) {
         _ if session.trunk.name != recorder => {}
         (Reply::Located(hops), SiprecWait::Hops) => {
-            (session.hops, session.awaited) = (hops.clone().into(), SiprecWait::Time);
+            session.hops = hops.clone().into();
+            session.awaited = SiprecWait::Time;
             if session.hops.is_empty() {
-                session.fail(core, env, SiprecFailure::Unreachable);
+                session.end_and_schedule_retry(core, context, SiprecFailure::Unreachable);
             }
         }
         (Reply::Opened(Some(ports)), SiprecWait::Ports) => {
@@ -88,7 +89,7 @@ pub(crate) fn on_reply(core: &mut CommonState, env: &NodeContextWithTime<'_>, (r
             session.awaited = SiprecWait::Time;
         }
         (Reply::Opened(None), SiprecWait::Ports) | (Reply::Forbidden, _) => {
-            session.fail(core, env, SiprecFailure::Media)
+            session.end_and_schedule_retry(core, context, SiprecFailure::Media)
         }
         (Reply::Located(_) | Reply::Opened(_), _) => {}
     });
@@ -97,49 +98,54 @@ pub(crate) fn on_reply(core: &mut CommonState, env: &NodeContextWithTime<'_>, (r
 /// Handles a response to a request with [`crate::core::transactions::RequestPurpose::Siprec`], or the lack of one.
 pub(crate) fn on_result(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     client: u32,
     result: Result<&Message, NoResponseCause>,
 ) {
     each_session(core, |session, core| match result {
         _ if session.awaited != SiprecWait::Response(client) => {}
-        Ok(response) => session.on_response(core, env, client, response),
-        Err(loss) => session.on_lost(core, env, client, loss),
+        Ok(response) => session.on_response(core, context, client, response),
+        Err(loss) => session.on_lost(core, context, client, loss),
     });
 }
 
 /// Whether a request belongs to a recording session's dialog.
-pub(crate) fn is_meant(core: &CommonState, request: &Message) -> bool {
-    sessions(core).any(|session| session.is_meant(request))
+pub(crate) fn belongs_to_a_session(core: &CommonState, request: &Message) -> bool {
+    sessions(core).any(|session| session.is_in_dialog(request))
 }
 
-/// Handles a new request, or an ACK, for which [`is_meant`] holds.
-pub(crate) fn on_request(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &Arc<Message>, flow: &Flow) {
+/// Handles a new request, or an ACK, for which [`belongs_to_a_session`] holds.
+pub(crate) fn on_request(
+    core: &mut CommonState,
+    context: &NodeContextWithTime<'_>,
+    request: &Arc<Message>,
+    flow: &Flow,
+) {
     each_session(core, |session, core| {
-        if session.is_meant(request) {
-            session.on_request(core, env, request, flow);
+        if session.is_in_dialog(request) {
+            session.on_request(core, context, request, flow);
         }
     });
 }
 
 /// Ends the recording sessions of a call that is ending.
-pub(crate) fn end(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-    each_session(core, |session, core| session.hang_up(core, env));
+pub(crate) fn end_sessions(core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+    each_session(core, |session, core| session.hang_up(core, context));
     core.siprec = None;
 }
 
 impl SiprecSession {
-    fn new(env: &NodeContextWithTime<'_>, recorder: &str, participants: Participants) -> Self {
+    fn new(context: &NodeContextWithTime<'_>, recorder: &str, participants: Participants) -> Self {
         Self {
             // The trunk of a long call may have been deleted.
-            trunk: env.view.trunk(recorder).cloned().unwrap_or_else(|| Arc::new(Trunk::named(recorder))),
+            trunk: context.view.trunk(recorder).cloned().unwrap_or_else(|| Arc::new(Trunk::named(recorder))),
             participants,
             hops: VecDeque::new(),
             leg: None,
             origin: SdpOrigin::default(),
             streams: None,
             awaited: SiprecWait::Time,
-            due: env.now.mono,
+            due: context.now.mono,
             is_paused: false,
             is_outdated: true,
             failures: 0,
@@ -147,84 +153,99 @@ impl SiprecSession {
         }
     }
 
-    fn ask(&self, core: &mut CommonState, request: SiprecRequest) {
-        core.out.push_back(Effect::Siprec(Box::new((self.trunk.name.clone(), request))));
+    fn request_from_relay(&self, core: &mut CommonState, request: SiprecRequest) {
+        core.effects.push_back(Effect::Siprec(Box::new((self.trunk.name.clone(), request))));
     }
 
-    fn is_meant(&self, request: &Message) -> bool {
+    fn is_in_dialog(&self, request: &Message) -> bool {
         self.leg.as_ref().is_some_and(|leg| leg.dialog.matches(request))
     }
 
-    fn update(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-        let now = env.now.mono;
-        self.repeat_answer(core, now);
+    fn advance_session(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+        let now = context.now.mono;
+        self.retransmit_answer(core, now);
         if let (SiprecWait::Response(client), true) = (self.awaited, self.due <= now) {
-            self.on_lost(core, env, client, NoResponseCause::Timeout);
+            self.on_lost(core, context, client, NoResponseCause::Timeout);
         }
-        let has_new_party = self.participants.follow(core, env.now.wall, self.trunk.is_trusted());
+        let has_new_party = self.participants.note_joined_parties(core, context.now.wall, self.trunk.is_trusted());
         let is_paused = core.media.is_recorder_paused(&self.trunk.name);
         if std::mem::replace(&mut self.is_paused, is_paused) != is_paused || has_new_party {
-            self.outdate(now);
+            self.schedule_reinvite(now);
         }
         if has_new_party && self.leg.is_some() {
-            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+            core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         // After a takeover, the streams need this node's relay session.
-        while self.awaited == SiprecWait::Time && self.due <= now && core.resources.is_anchored() {
-            if let Err(failure) = self.step(core, env) {
-                self.fail(core, env, failure);
+        while self.awaited == SiprecWait::Time && self.due <= now && core.resources.has_relay_ports() {
+            if let Err(failure) = self.take_next_step(core, context) {
+                self.end_and_schedule_retry(core, context, failure);
             }
         }
     }
 
     /// Schedules a re-INVITE.
-    fn outdate(&mut self, now: Instant) {
+    fn schedule_reinvite(&mut self, now: Instant) {
         if !std::mem::replace(&mut self.is_outdated, true) && self.leg.is_some() && self.awaited == SiprecWait::Time {
             self.due = now;
         }
     }
 
-    fn step(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Result<(), SiprecFailure> {
+    fn take_next_step(
+        &mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+    ) -> Result<(), SiprecFailure> {
         let next_hop = self.hops.front().map(|hop| (hop.transport, hop.remote));
         let Some((transport, remote)) = self.leg.as_ref().map(|leg| (leg.flow.transport, leg.flow.remote)).or(next_hop)
         else {
             // The operator may have corrected the trunk since the last attempt.
-            self.trunk = env.view.trunk(&self.trunk.name).unwrap_or(&self.trunk).clone();
-            if self.trunk.is_disabled(env.now.wall) {
+            self.trunk = context.view.trunk(&self.trunk.name).unwrap_or(&self.trunk).clone();
+            if self.trunk.is_disabled(context.now.wall) {
                 return Err(SiprecFailure::Unreachable);
             }
-            let seed = core.rng.next();
-            self.ask(core, SiprecRequest::Locate { trunk: self.trunk.clone(), seed });
+            let seed = core.rng.next_u64();
+            self.request_from_relay(core, SiprecRequest::Locate { trunk: self.trunk.clone(), seed });
             self.awaited = SiprecWait::Hops;
             return Ok(());
         };
         if self.streams.is_none() {
-            let streams = SiprecStreams::new(core, env, &self.trunk, transport).ok_or(SiprecFailure::Media)?;
-            self.ask(core, SiprecRequest::Open { peer: remote.ip(), keys: streams.keys.clone() });
-            (self.streams, self.awaited) = (Some(streams), SiprecWait::Ports);
+            let streams = SiprecStreams::new(core, context, &self.trunk, transport).ok_or(SiprecFailure::Media)?;
+            self.request_from_relay(core, SiprecRequest::Open { peer: remote.ip(), keys: streams.keys.clone() });
+            self.streams = Some(streams);
+            self.awaited = SiprecWait::Ports;
             return Ok(());
         }
-        if self.leg.is_none() || self.is_outdated { self.invite(core, env) } else { self.probe(core, env) }
+        if self.leg.is_none() || self.is_outdated {
+            self.send_invite(core, context)
+        } else {
+            self.send_probe(core, context)
+        }
     }
 
     /// Ends the failed session, and schedules the next attempt: at once if another hop remains or an established
     /// session has failed for the first time. Otherwise a call that requires this recorder ends.
-    fn fail(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, failure: SiprecFailure) {
+    fn end_and_schedule_retry(
+        &mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        failure: SiprecFailure,
+    ) {
         let was_established = self.leg.is_some() || failure == SiprecFailure::Ended;
-        self.hang_up(core, env);
-        self.ask(core, SiprecRequest::Report { failure: Some(failure) });
+        self.hang_up(core, context);
+        self.request_from_relay(core, SiprecRequest::Report { failure: Some(failure) });
         self.hops.pop_front();
-        (self.awaited, self.due) = (SiprecWait::Time, env.now.mono);
+        self.awaited = SiprecWait::Time;
+        self.due = context.now.mono;
         if was_established {
-            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+            core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         if !self.hops.is_empty() {
             return;
         }
         self.failures = self.failures.saturating_add(1);
         if !was_established || self.failures > 1 {
-            self.due =
-                env.now.mono + Backoff::new(Duration::from_secs(2), MAX_SIPREC_RETRY_DELAY).delay_after(self.failures);
+            self.due = context.now.mono
+                + Backoff::new(Duration::from_secs(2), MAX_SIPREC_RETRY_DELAY).delay_after(self.failures);
             if core.media.is_recorder_required(&self.trunk.name) && !core.has_emergency_service() {
                 core.events.push_back(StateMachineEvent::Hangup { reason: CDR_REASON_RECORDING_FAILED });
             }
@@ -232,15 +253,15 @@ impl SiprecSession {
     }
 
     /// Reads the streams that the SDP of a message from the recorder accepts; `None` if it accepts neither.
-    fn accept(&self, message: &Message) -> Option<[Option<SiprecAcceptedStream>; 2]> {
+    fn read_accepted_streams(&self, message: &Message) -> Option<[Option<SiprecAcceptedStream>; 2]> {
         let sdp = sip::sdp::SessionDescription::from_bytes(message.sdp()?).ok()?;
-        self.streams.as_ref()?.accepted(&sdp, self.leg.as_ref()?.flow.remote.ip().to_canonical())
+        self.streams.as_ref()?.read_accepted_streams(&sdp, self.leg.as_ref()?.flow.remote.ip().to_canonical())
     }
 
     /// Directs the streams as the recorder's SDP asks.
-    fn aim(&self, core: &mut CommonState, accepted: &[Option<SiprecAcceptedStream>; 2]) {
+    fn apply_recorder_stream_targets(&self, core: &mut CommonState, accepted: &[Option<SiprecAcceptedStream>; 2]) {
         let Some(leg) = &self.leg else { return };
         let targets = accepted.map(|stream| stream.filter(|stream| stream.receives).map(|stream| stream.target));
-        self.ask(core, SiprecRequest::Aim { host: leg.flow.remote.ip().to_canonical(), targets });
+        self.request_from_relay(core, SiprecRequest::Aim { host: leg.flow.remote.ip().to_canonical(), targets });
     }
 }

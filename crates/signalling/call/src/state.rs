@@ -57,25 +57,25 @@ impl State {
     pub(crate) fn on_event(
         self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         event: StateMachineEvent,
     ) -> Self {
         match self {
-            Self::Arriving => arriving::on_event(core, env, event),
-            Self::PagerMessage(state) => state.on_event(core, env, event),
-            Self::Admitting(state) => state.on_event(core, env, event),
-            Self::Calling(state) => state.on_event(core, env, event),
-            Self::Announcing(state) => state.on_event(core, env, event),
-            Self::Answering(state) => state.on_event(core, env, event),
-            Self::Connected(state) => state.on_event(core, env, event),
-            Self::Transferring(state) => state.on_event(core, env, event),
-            Self::Clearing(state) => state.on_event(core, env, event),
+            Self::Arriving => arriving::on_event(core, context, event),
+            Self::PagerMessage(state) => state.on_event(core, context, event),
+            Self::Admitting(state) => state.on_event(core, context, event),
+            Self::Calling(state) => state.on_event(core, context, event),
+            Self::Announcing(state) => state.on_event(core, context, event),
+            Self::Answering(state) => state.on_event(core, context, event),
+            Self::Connected(state) => state.on_event(core, context, event),
+            Self::Transferring(state) => state.on_event(core, context, event),
+            Self::Clearing(state) => state.on_event(core, context, event),
             Self::Over => Self::Over,
         }
     }
 
     /// The state of the answered call; `None` until the caller has sent its ACK.
-    pub(crate) fn connected(&self) -> Option<&ConnectedCall> {
+    pub(crate) fn connected_call(&self) -> Option<&ConnectedCall> {
         if let Self::Transferring(state) = self {
             return Some(&state.call);
         }
@@ -83,12 +83,12 @@ impl State {
     }
 
     /// The state of the answered call, which is available even before the caller's ACK.
-    pub(crate) fn answered(&self) -> Option<&ConnectedCall> {
-        if let Self::Answering(state) = self { Some(&state.call) } else { self.connected() }
+    pub(crate) fn answered_call(&self) -> Option<&ConnectedCall> {
+        if let Self::Answering(state) = self { Some(&state.call) } else { self.connected_call() }
     }
 
-    /// Mutable version of [`Self::answered`].
-    pub(crate) fn answered_mut(&mut self) -> Option<&mut ConnectedCall> {
+    /// Mutable version of [`Self::answered_call`].
+    pub(crate) fn answered_call_mut(&mut self) -> Option<&mut ConnectedCall> {
         match self {
             Self::Answering(state) => Some(&mut state.call),
             Self::Connected(call) => Some(call),

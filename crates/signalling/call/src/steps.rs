@@ -1,7 +1,7 @@
 //! The steps from which menus, announcements, streams and transfers are composed, and their runner.
 //!
-//! Each side of an answered call is at no more than one [`IvrStep`]. [`current`] derives it from checkpointed state and
-//! the tables, so a node that takes over continues with the same step. [`run`] executes it, and [`finish`] passes its
+//! Each side of an answered call is at no more than one [`IvrStep`]. [`current_step`] derives it from checkpointed state and
+//! the tables, so a node that takes over continues with the same step. [`run_steps`] executes it, and [`finish_step`] passes its
 //! [`IvrStepOutcome`] to the side's program, which moves to the next one.
 
 pub(crate) mod action;
@@ -79,93 +79,116 @@ pub(crate) enum IvrStepOutcome {
 }
 
 /// The step that `side` is at; `None` for a party that only talks.
-pub(crate) fn current(core: &CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> Option<IvrStep> {
-    let refer = core.change.transfer.as_ref().filter(|it| it.by == side).and_then(|it| it.refer.clone());
+pub(crate) fn current_step(core: &CommonState, context: &NodeContextWithTime<'_>, side: MediaSide) -> Option<IvrStep> {
+    let refer = core.change.transfer.as_ref().filter(|it| it.replaced_side == side).and_then(|it| it.refer.clone());
     Some(match (refer, core.program(side)) {
         (Some(refer), _) if replaces::names_dialog(&refer) => IvrStep::Join(refer),
         (Some(refer), _) => IvrStep::Dial(IvrDialTarget::Referred(refer)),
-        _ if let Some(step) = action::step(core, side) => step,
+        _ if let Some(step) = action::current_step(core, side) => step,
         (_, Some(MenuOrStreamProgram { next: Some(to), .. })) => IvrStep::Dial(IvrDialTarget::Destination(to.clone())),
-        (_, Some(MenuOrStreamProgram { menu: Some(position), .. })) => menu::step(env, position)?,
-        (_, Some(MenuOrStreamProgram { visit: Some(visit), .. })) => visit::step(env, &visit.at),
-        _ if let Some(name) = core.trunk_at(side)?.stream() => IvrStep::Stream(name.into()),
-        _ if voicemail::is_on(core, side) => voicemail::step(core.media.mailbox(side)?, side),
-        _ if core.trunk_at(side)?.is_echo() => IvrStep::Echo,
-        _ => IvrStep::Play(core.trunk_at(side)?.announcement()?.into()),
+        (_, Some(MenuOrStreamProgram { menu: Some(position), .. })) => menu::step_at(context, position)?,
+        (_, Some(MenuOrStreamProgram { visit: Some(visit), .. })) => visit::step_at(context, &visit.at),
+        _ if let Some(name) = core.trunk_on_side(side)?.stream() => IvrStep::Stream(name.into()),
+        _ if voicemail::is_on(core, side) => voicemail::step_at(core.media.mailbox(side)?, side),
+        _ if core.trunk_on_side(side)?.is_echo() => IvrStep::Echo,
+        _ => IvrStep::Play(core.trunk_on_side(side)?.announcement()?.into()),
     })
 }
 
 /// Starts the steps of the local party that has answered `attempt`.
-pub(crate) fn start(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: &CallAttempt) {
+pub(crate) fn start_steps(core: &mut CommonState, context: &NodeContextWithTime<'_>, attempt: &CallAttempt) {
     let target = &attempt.plan.target;
     if let Some(venue) = target.trunk().filter(|trunk| trunk.is_queue_or_room()) {
-        return visit::start(core, env, attempt, &venue.name);
+        return visit::start_visit(core, context, attempt, &venue.name);
     }
-    let mut program =
-        target.menu().or(target.stream()).or(target.voicemail()).and_then(|_| onward::program(core, env, attempt));
-    let entered = program.as_mut().zip(target.menu()).map_or(Ok(()), |(program, name)| menu::enter(program, name));
-    core.set_program(attempt.side(), program);
-    voicemail::enter(core, attempt);
-    begin(core, env, attempt.side(), entered);
+    let mut program = target
+        .menu()
+        .or(target.stream())
+        .or(target.voicemail())
+        .and_then(|_| onward::program_of_attempt(core, context, attempt));
+    let entered = program.as_mut().zip(target.menu()).map_or(Ok(()), |(program, name)| menu::enter_menu(program, name));
+    core.set_program(attempt.new_leg_side(), program);
+    voicemail::enter_mailbox(core, attempt);
+    begin_step(core, context, attempt.new_leg_side(), entered);
 }
 
 /// Ends the step of `side`, and begins the next one.
-pub(crate) fn finish(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, outcome: IvrStepOutcome) {
+pub(crate) fn finish_step(
+    core: &mut CommonState,
+    context: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    outcome: IvrStepOutcome,
+) {
     if action::has_floor(core, side) {
-        return action::next(core, env, side, &outcome);
+        return action::advance_past_outcome(core, context, side, &outcome);
     }
     let is_mailbox = voicemail::is_on(core, side);
     let mut program = core.program_mut(side);
-    program.iter_mut().for_each(|program| (program.next, program.until) = (None, None));
+    program.iter_mut().for_each(|program| {
+        program.next = None;
+        program.until = None;
+    });
     let moved = match (program, outcome) {
         (Some(program), IvrStepOutcome::Diverted(to)) => {
             program.next = Some(to);
             Ok(())
         }
-        (Some(program), outcome) if program.menu.is_some() => menu::next(env, program, outcome),
-        (_, outcome) if is_mailbox => voicemail::next(core, env, side, outcome),
-        (Some(MenuOrStreamProgram { visit: Some(visit), .. }), outcome) => visit::next(env, visit, outcome),
+        (Some(program), outcome) if program.menu.is_some() => menu::advance_past_outcome(context, program, outcome),
+        (_, outcome) if is_mailbox => voicemail::advance_past_outcome(core, context, side, outcome),
+        (Some(MenuOrStreamProgram { visit: Some(visit), .. }), outcome) => {
+            visit::advance_past_outcome(context, visit, outcome)
+        }
         (_, IvrStepOutcome::Failed(reason)) => Err(reason),
         _ => Err("announcement ended"),
     };
-    core.out.extend(moved.is_ok().then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
-    begin(core, env, side, moved);
+    core.effects.extend(moved.is_ok().then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
+    begin_step(core, context, side, moved);
 }
 
 /// Starts the sound of the step to which a program has `moved`, or ends the call with the program's reason.
-fn begin(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, moved: Result<(), &'static str>) {
-    let (prompt, repeats) = match moved.map(|()| current(core, env, side)) {
+fn begin_step(
+    core: &mut CommonState,
+    context: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    moved: Result<(), &'static str>,
+) {
+    let (prompt, repeats) = match moved.map(|()| current_step(core, context, side)) {
         Err(reason) => return core.events.push_back(StateMachineEvent::Hangup { reason }),
         Ok(Some(IvrStep::Play(name) | IvrStep::Collect(name))) => (Some(name), false),
         Ok(Some(IvrStep::Hold(music))) => (Some(music), true),
-        Ok(Some(IvrStep::Dial(IvrDialTarget::Agents(queue, _)))) => (Some(visit::music(Some(&queue))), true),
-        Ok(Some(IvrStep::Dial(_) | IvrStep::Join(_))) => (core.program(side).map(|it| onward::ringback(env, it)), true),
-        Ok(Some(IvrStep::Mailbox(request))) => (voicemail::tone(&request), false),
+        Ok(Some(IvrStep::Dial(IvrDialTarget::Agents(queue, _)))) => (Some(visit::queue_music(Some(&queue))), true),
+        Ok(Some(IvrStep::Dial(_) | IvrStep::Join(_))) => {
+            (core.program(side).map(|it| onward::ringback_sound(context, it)), true)
+        }
+        Ok(Some(IvrStep::Mailbox(request))) => (voicemail::waiting_tone(&request), false),
         Ok(_) => (None, false),
     };
-    core.media.set_prompt(&mut core.out, side, prompt, repeats);
+    core.media.set_prompt(&mut core.effects, side, prompt, repeats);
 }
 
 /// Executes the call's steps, and returns an event if one has ended. `call` is `None` unless the call is established.
 /// Steps that need the listener's attention or a new leg wait until the call `is_ready`.
-pub(crate) fn run(
+pub(crate) fn run_steps(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     call: Option<&ConnectedCall>,
     is_ready: bool,
 ) -> Option<StateMachineEvent> {
-    if let Some(event) = call.filter(|_| is_ready).and_then(|call| action::advance(core, env, call)) {
+    if is_ready
+        && let Some(call) = call
+        && let Some(event) = action::start_next_action(core, context, call)
+    {
         return Some(event);
     }
     core.media.services.as_ref()?;
-    if call.is_some_and(|call| visit::update(core, env, call)) {
+    if call.is_some_and(|call| visit::send_due_report(core, context, call)) {
         return core.events.pop_front().or(Some(StateMachineEvent::Timer));
     }
     let recording = core.media.has_recording().then_some((MediaSide::A, IvrStep::Record));
-    let sides = [MediaSide::B, MediaSide::A].map(|side| Some((side, call.and(current(core, env, side))?)));
+    let sides = [MediaSide::B, MediaSide::A].map(|side| Some((side, call.and(current_step(core, context, side))?)));
     for (side, step) in [MediaSide::B, MediaSide::A].into_iter().zip(&sides) {
         let request = if let Some((_, IvrStep::Mailbox(request))) = step { Some(&**request) } else { None };
-        core.media.ask_mailbox(&mut core.out, side, request);
+        core.media.send_mailbox_request(&mut core.effects, side, request);
     }
     let mut is_streaming = false;
     for (side, step) in recording.into_iter().chain(sides.into_iter().flatten()) {
@@ -176,18 +199,18 @@ pub(crate) fn run(
                 false
             }
             IvrStep::Play(_) | IvrStep::Collect(_) => !core.media.has_prompt(side),
-            IvrStep::Wait(time) => *timer(core, side)?.get_or_insert(env.now.mono + time) <= env.now.mono,
+            IvrStep::Wait(time) => *wait_timer(core, side)?.get_or_insert(context.now.mono + time) <= context.now.mono,
             IvrStep::Stream(name) => {
                 // A call has one stream at a time.
-                is_streaming = is_streaming || stream(core, call?, side, name);
+                is_streaming = is_streaming || keep_stream_running(core, call?, side, name);
                 false
             }
             // The engine's plan follows from the party's profile.
             IvrStep::Echo => false,
             IvrStep::Mailbox(_) | IvrStep::Hold(_) | IvrStep::Mix => false,
             IvrStep::Record => {
-                call.into_iter().for_each(|call| call.stop_departed_recordings(core, env));
-                if core.media.update_recording(&mut core.out, call.is_some()) && !core.has_emergency_service() {
+                call.into_iter().for_each(|call| call.stop_departed_recordings(core, context));
+                if core.media.update_recording(&mut core.effects, call.is_some()) && !core.has_emergency_service() {
                     return Some(StateMachineEvent::Hangup { reason: CDR_REASON_RECORDING_FAILED });
                 }
                 false
@@ -199,36 +222,37 @@ pub(crate) fn run(
             }
         };
         if is_done {
-            finish(core, env, side, IvrStepOutcome::Done);
+            finish_step(core, context, side, IvrStepOutcome::Done);
             return Some(StateMachineEvent::Timer);
         }
     }
     if !is_streaming {
-        core.media.set_stream(&mut core.out, None);
+        core.media.set_stream(&mut core.effects, None);
     }
     if call.is_some() && core.change.transfer.is_none() {
-        fill_silence(core, env);
+        fill_silence(core, context);
     }
-    core.media.update_playback(&mut core.out, env, call.is_some()).then_some(StateMachineEvent::Timer)
+    core.media.update_playback(&mut core.effects, context, call.is_some()).then_some(StateMachineEvent::Timer)
 }
 
 /// Plays silence during a mailbox's recording and between a placed call's prompts, because a peer may end a call that
 /// sends no RTP.
-fn fill_silence(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+fn fill_silence(core: &mut CommonState, context: &NodeContextWithTime<'_>) {
     for side in [MediaSide::A, MediaSide::B] {
-        let step = current(core, env, side);
-        let is_recording = matches!(&step, Some(IvrStep::Mailbox(request)) if voicemail::tone(request).is_some());
-        let is_idle = side == MediaSide::A && core.is_placed() && matches!(step, None | Some(IvrStep::Wait(_)));
+        let step = current_step(core, context, side);
+        let is_recording =
+            matches!(&step, Some(IvrStep::Mailbox(request)) if voicemail::waiting_tone(request).is_some());
+        let is_idle = side == MediaSide::A && core.is_placed_by_api() && matches!(step, None | Some(IvrStep::Wait(_)));
         // A prompt would replace the audio of a bridge.
-        let is_alone = !core.media.has_company() && core.leg(side.other()).is_some_and(|leg| !leg.is_local());
+        let is_alone = !core.media.has_speaking_member() && core.leg(side.other()).is_some_and(|leg| !leg.is_local());
         if (is_idle || (is_recording && is_alone)) && is_alone != core.media.has_prompt(side) {
-            core.media.set_prompt(&mut core.out, side, is_alone.then(|| "say:pause".into()), is_alone);
+            core.media.set_prompt(&mut core.effects, side, is_alone.then(|| "say:pause".into()), is_alone);
         }
     }
 }
 
 /// The end of the [`IvrStep::Wait`] on `side`, once that has begun.
-fn timer(core: &mut CommonState, side: MediaSide) -> Option<&mut Option<Instant>> {
+fn wait_timer(core: &mut CommonState, side: MediaSide) -> Option<&mut Option<Instant>> {
     Some(if action::has_floor(core, side) {
         &mut core.actions.as_mut()?.until
     } else {
@@ -242,30 +266,33 @@ pub(crate) fn poll_timeout(core: &CommonState) -> Option<Instant> {
 }
 
 /// Handles a digit from the media engine for the party on `to`.
-pub(crate) fn on_digit(core: &mut CommonState, env: &NodeContextWithTime<'_>, to: MediaSide, digit: Digit) {
-    match (current(core, env, to), digit.key()) {
-        (Some(IvrStep::Collect(_) | IvrStep::Wait(_)), Some(key)) => finish(core, env, to, IvrStepOutcome::Digit(key)),
-        (Some(IvrStep::Mailbox(request)), _) => voicemail::on_early_digit(core, env, &request, digit),
+pub(crate) fn on_digit(core: &mut CommonState, context: &NodeContextWithTime<'_>, to: MediaSide, digit: Digit) {
+    match (current_step(core, context, to), digit.key()) {
+        (Some(IvrStep::Collect(_) | IvrStep::Wait(_)), Some(key)) => {
+            finish_step(core, context, to, IvrStepOutcome::Digit(key))
+        }
+        (Some(IvrStep::Mailbox(request)), _) => voicemail::on_early_digit(core, context, &request, digit),
         (Some(IvrStep::Mix), Some(key)) => visit::on_key(core, to, key),
         (Some(IvrStep::Hold(_)), _) => {}
         (Some(IvrStep::Echo), _) => {
-            core.out.push_back(Effect::Engine(Box::new(MediaEngineRequest::Info { from: to, digit })))
+            core.effects.push_back(Effect::Engine(Box::new(MediaEngineRequest::Info { from: to, digit })))
         }
-        (_, Some(key)) if core.media.stream().is_some_and(|(side, _)| side == to) => {
-            core.out.push_back(Effect::Stream(Box::new(AudioStreamRequest::Digit(key))));
+        (_, Some(key)) if core.media.running_stream().is_some_and(|(side, _)| side == to) => {
+            core.effects.push_back(Effect::Stream(Box::new(AudioStreamRequest::Digit(key))));
         }
         _ if action::has_floor(core, to) => {}
-        _ => digits::queue(core, to, digit),
+        _ => digits::queue_digit(core, to, digit),
     }
 }
 
 /// Keeps the stream of `side` running. Its parameters follow from the CDR state of its leg, so a node that takes the
 /// call over starts the same stream again. Returns `false` if that leg has none.
-fn stream(core: &mut CommonState, call: &ConnectedCall, side: MediaSide, name: Name) -> bool {
-    let Some(callee) = call.callee_of(side) else { return false };
-    if core.media.set_stream(&mut core.out, Some((side, callee.attempt))) {
-        let is_withheld = callee.caller_out.is_empty() || core.caller.as_ref().is_none_or(|caller| caller.hidden);
-        core.out.push_back(Effect::Stream(Box::new(AudioStreamRequest::Start(AudioStreamStart {
+fn keep_stream_running(core: &mut CommonState, call: &ConnectedCall, side: MediaSide, name: Name) -> bool {
+    let Some(callee) = call.cdr_fields_of_leg(side) else { return false };
+    if core.media.set_stream(&mut core.effects, Some((side, callee.attempt))) {
+        let is_withheld =
+            callee.caller_out.is_empty() || core.caller.as_ref().is_none_or(|caller| caller.requests_privacy);
+        core.effects.push_back(Effect::Stream(Box::new(AudioStreamRequest::Start(AudioStreamStart {
             name,
             attempt: callee.attempt,
             party: side.other(),
@@ -280,13 +307,13 @@ fn stream(core: &mut CommonState, call: &ConnectedCall, side: MediaSide, name: N
 /// Handles the end of the stream of `attempt`, unless the call has stopped that stream itself.
 pub(crate) fn on_stream_end(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: u32,
     end: AudioStreamEndReason,
 ) {
-    let Some((side, _)) = core.media.stream().filter(|(_, running)| *running == attempt) else { return };
+    let Some((side, _)) = core.media.running_stream().filter(|(_, running)| *running == attempt) else { return };
     let outcome = match end {
-        AudioStreamEndReason::Transfer(to) if action::hand_over(core, side, &to) => return,
+        AudioStreamEndReason::Transfer(to) if action::queue_stream_transfer(core, side, &to) => return,
         AudioStreamEndReason::Finished | AudioStreamEndReason::Transfer(_) => IvrStepOutcome::Failed("stream ended"),
         AudioStreamEndReason::Deleted => IvrStepOutcome::Failed("stream deleted"),
         AudioStreamEndReason::Unreachable(fallback) if core.program(side).is_some() => {
@@ -296,5 +323,5 @@ pub(crate) fn on_stream_end(
             IvrStepOutcome::Failed("stream unreachable")
         }
     };
-    finish(core, env, side, outcome);
+    finish_step(core, context, side, outcome);
 }

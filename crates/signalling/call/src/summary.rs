@@ -84,47 +84,49 @@ impl Call {
             caller: caller.map_or_else(Arc::default, |caller| caller.caller_in.clone()),
             called: caller.map_or_else(Arc::default, |caller| caller.called_in.clone()),
             ingress_trunk: caller.map_or_else(|| Arc::from(""), |caller| caller.source.trunk_name()),
-            ingress_account: caller.map_or_else(Arc::default, |caller| caller.source.account()),
+            ingress_account: caller.map_or_else(Arc::default, |caller| caller.source.account_name()),
             ingress_user: caller.and_then(|caller| caller.source.user_name()),
             started: caller.map(|caller| caller.started),
             codec: core.media.codec().clone(),
-            attempts: core.attempts,
+            attempts: core.attempt_count,
             recording: core
                 .media
                 .recording_state()
                 .map(|state| crate::RecordingState { is_pending: !linked_pause::is_confirmed(&self.core), ..state }),
             emergency: caller.is_some_and(|caller| {
-                core.is_emergency() || caller.is_callback() || is_well_known_emergency(&caller.called_in)
+                core.is_emergency() || caller.is_emergency_callback() || is_well_known_emergency(&caller.called_in)
             }),
             ..LiveCallSummary::default()
         };
-        if let Some(call) = self.state.answered() {
-            let state = if self.state.connected().is_some() { "connected" } else { "answered" };
-            summary.established(state, &call.callee, now);
+        if let Some(call) = self.state.answered_call() {
+            let state = if self.state.connected_call().is_some() { "connected" } else { "answered" };
+            summary.add_answered_fields(state, &call.callee, now);
             // The accounts in a summary may see and end the call.
-            if call.is_bridge(call.side) {
-                summary.egress_account = call.account_at(core, call.side);
-                summary.payers.extend(call.other.iter().flat_map(|row| &row.deal).flat_map(|it| it.payers()).cloned());
+            if call.is_side_a_bridge(call.side) {
+                summary.egress_account = call.account_on_side(core, call.side);
+                summary
+                    .payers
+                    .extend(call.other_leg_row.iter().flat_map(|row| &row.rating).flat_map(|it| it.payers()).cloned());
             }
             if crate::bridge::has_caller_left(core, call, &summary.ingress_account) {
                 (summary.ingress_account, summary.ingress_trunk, summary.ingress_user) = Default::default();
             }
             summary.remaining_account = call
-                .other
+                .other_leg_row
                 .as_ref()
                 .map(|row| row.account.clone())
-                .filter(|it| call.has_party_of(core, it))
+                .filter(|it| call.has_party_of_account(core, it))
                 .unwrap_or_default();
             let named = [&summary.ingress_account, &summary.egress_account].into_iter();
             summary.departed_accounts =
-                named.filter(|it| !it.is_empty() && !call.has_party_of(core, it)).cloned().collect();
+                named.filter(|it| !it.is_empty() && !call.has_party_of_account(core, it)).cloned().collect();
             summary.departed_accounts.dedup();
         } else if let State::Calling(state) = &self.state
-            && let Some(attempt) = state.dialling.attempts().min_by_key(|attempt| attempt.ringing.is_none())
+            && let Some(attempt) = state.dialler.current_attempts().min_by_key(|attempt| attempt.ringing.is_none())
         {
-            summary.attempted(attempt);
+            summary.add_attempt_fields(attempt);
         }
-        if caller.is_none_or(|caller| caller.hidden) {
+        if caller.is_none_or(|caller| caller.requests_privacy) {
             summary.caller_out = Arc::default();
         }
         summary
@@ -133,24 +135,26 @@ impl Call {
     /// The CDR row of the attempt that has just been sent, as far as it is known; `None` in any other state. Its
     /// `caller_out` is empty if the number is withheld from the callee.
     #[must_use]
-    pub fn offered_row(&self, cx: &NodeContext<'_>, now: Now) -> Option<CdrRow> {
+    pub fn row_of_sent_attempt(&self, cx: &NodeContext<'_>, now: Now) -> Option<CdrRow> {
         let (State::Calling(state), Some(caller)) = (&self.state, self.core.caller.as_deref()) else { return None };
-        let attempt = state.dialling.outgoing()?.attempt();
-        let mut callee = CdrCalleeFields::of(attempt);
-        if caller.identity.shown_to(caller.source.origin(), &attempt.plan).is_none() {
+        let attempt = state.dialler.outgoing_invite()?.attempt();
+        let mut callee = CdrCalleeFields::from_attempt(attempt);
+        if caller.identity.shown_to(caller.source.to_routing_origin(), &attempt.plan).is_none() {
             callee.caller_out = Arc::default();
         }
         let ending = EndCause::new(0, 0, EndedBy::Switch, "");
-        Some(charging::row(&self.core, &NodeContextWithTime::new(cx, now), caller, &callee, &ending, true))
+        Some(charging::build_cdr_row(&self.core, &NodeContextWithTime::new(cx, now), caller, &callee, &ending, true))
     }
 }
 
 impl LiveCallSummary {
-    fn attempted(&mut self, attempt: &CallAttempt) {
+    fn add_attempt_fields(&mut self, attempt: &CallAttempt) {
         self.egress_call_id = attempt.call_id.clone();
         self.egress_trunk = attempt.callee().trunk_name();
-        (self.egress_account, self.egress_user) = (attempt.callee().account(), attempt.callee().user_name());
-        (self.caller_out, self.called_out) = (attempt.caller_out.clone(), attempt.called_out.clone());
+        self.egress_account = attempt.callee().account_name();
+        self.egress_user = attempt.callee().user_name();
+        self.caller_out = attempt.caller_out.clone();
+        self.called_out = attempt.called_out.clone();
         self.destination = attempt.plan.called.parse().ok();
         self.emergency |= is_well_known_emergency(&attempt.plan.called);
         let payers = attempt.plan.bill_to.iter().flat_map(|last| last.chain());
@@ -161,11 +165,12 @@ impl LiveCallSummary {
         }
     }
 
-    fn established(&mut self, state: &'static str, callee: &CdrCalleeFields, now: Now) {
+    fn add_answered_fields(&mut self, state: &'static str, callee: &CdrCalleeFields, now: Now) {
         self.state = state;
         self.egress_call_id = callee.call_id.clone();
         self.egress_trunk = callee.trunk.clone();
-        (self.egress_account, self.egress_user) = (callee.account.clone(), callee.user.clone());
+        self.egress_account = callee.account.clone();
+        self.egress_user = callee.user.clone();
         self.transferred_to = callee.payer.as_ref().map(|payer| payer.called_in.clone());
         self.called_out = callee.called_out.clone();
         // Whether the transferor withheld its number is no longer known.
@@ -174,9 +179,9 @@ impl LiveCallSummary {
         }
         self.destination = callee.destination.number();
         self.emergency |= is_well_known_emergency(&callee.called_out);
-        self.payers = callee.deal.iter().flat_map(|deal| deal.payers()).cloned().collect();
+        self.payers = callee.rating.iter().flat_map(|rating| rating.payers()).cloned().collect();
         self.answered = callee.answered;
         self.attempts = callee.attempt;
-        self.seconds = callee.duration(now.mono).unwrap_or_default().as_secs();
+        self.seconds = callee.time_since_answer(now.mono).unwrap_or_default().as_secs();
     }
 }

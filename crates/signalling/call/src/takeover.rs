@@ -20,12 +20,12 @@ pub(crate) mod restart_setup;
 pub(crate) mod restore;
 pub(crate) mod undo;
 
-use crate::context::past;
+use crate::context::instant_before;
 use primitives::clock::{Now, Wall};
 use std::time::Duration;
 
 /// The monotonic and wall-clock time `ago` before `now`.
-pub(crate) fn ago(now: Now, ago: Duration) -> Now {
+pub(crate) fn time_before(now: Now, ago: Duration) -> Now {
     let millis = u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
-    Now { mono: past(now.mono, ago), wall: Wall(now.wall.0.saturating_sub(millis)) }
+    Now { mono: instant_before(now.mono, ago), wall: Wall(now.wall.0.saturating_sub(millis)) }
 }

@@ -29,7 +29,7 @@ impl PeerTcpSupportCache {
         *requests_left == UDP_REQUESTS_BEFORE_TCP_RETRY
     }
 
-    pub(crate) fn accepted(&self, peer: SocketAddr, over_tcp: bool) {
+    pub(crate) fn note_accepted_transport(&self, peer: SocketAddr, over_tcp: bool) {
         let mut peers = self.lock();
         if peers.len() >= MAX_TCP_SUPPORT_CACHE_PEERS && !peers.contains_key(&peer) {
             peers.pop_last();
@@ -48,7 +48,7 @@ impl PeerTcpSupportCache {
         self.lock().get(&peer) == Some(&LargeRequestTransport::Tcp)
     }
 
-    pub(crate) fn forget(&self, peer: SocketAddr) {
+    pub(crate) fn forget_peer(&self, peer: SocketAddr) {
         self.lock().remove(&peer);
     }
 
@@ -63,9 +63,10 @@ mod tests {
 
     #[test]
     fn udp_peer_is_tried_over_tcp_after_every_thousand_requests() {
-        let (support, peer) = (PeerTcpSupportCache::default(), SocketAddr::from(([192, 0, 2, 1], 5060)));
+        let support = PeerTcpSupportCache::default();
+        let peer = SocketAddr::from(([192, 0, 2, 1], 5060));
         assert!(support.tries_tcp(peer));
-        support.accepted(peer, false);
+        support.note_accepted_transport(peer, false);
         assert_eq!((0..2_500).filter(|_| support.tries_tcp(peer)).collect::<Vec<_>>(), [1_000, 2_001]);
     }
 }

@@ -28,19 +28,19 @@ impl Call {
     /// Whether a takeover of this call could be undone. Linked calls and the participants of a room move for good,
     /// because their other parties do.
     #[must_use]
-    pub fn can_go_back(&self) -> bool {
-        self.is_answered() && self.links().is_empty() && !self.is_in_room()
+    pub fn can_be_given_back(&self) -> bool {
+        self.is_answered() && self.linked_calls().is_empty() && !self.is_in_room()
     }
 
     /// Makes [`Self::take_over`] give the call back instead of ending it if a party does not follow.
     pub fn mark_tentative(&mut self) {
-        self.core.takeover.is_tentative = self.can_go_back();
+        self.core.takeover.is_tentative = self.can_be_given_back();
     }
 
     /// How a takeover after [`Self::mark_tentative`] has turned out.
     #[must_use]
     pub fn tentative_outcome(&self) -> TentativeOutcome {
-        match self.moving.as_ref().and_then(|moving| moving.give_back.as_ref()) {
+        match self.takeover_progress.as_ref().and_then(|moving| moving.give_back.as_ref()) {
             None => TentativeOutcome::Committed,
             Some(give_back) if give_back.is_over() => TentativeOutcome::PartyStayed,
             Some(_) => TentativeOutcome::Pending,
@@ -61,20 +61,21 @@ impl Call {
         if self.has_ended() {
             return;
         }
-        let is_silent = self.state.answered().and_then(ConnectedCall::audio_watch).is_some_and(|it| it.is_interrupted);
+        let is_silent =
+            self.state.answered_call().and_then(ConnectedCall::audio_watch).is_some_and(|it| it.is_interrupted);
         let has_open_offer = !self.is_connected() || self.core.blocks_transfer();
-        if (was_handed_over || is_silent) && !has_open_offer && self.can_go_back() {
-            self.moving = Some(TakeoverProgress::recall(now));
+        if (was_handed_over || is_silent) && !has_open_offer && self.can_be_given_back() {
+            self.takeover_progress = Some(TakeoverProgress::offer_own_relay_again(now));
         }
         let core = &mut self.core;
         // No checkpoint of an answered call is older than its answer.
-        core.note_age(now.mono.since(answered));
-        core.diverge(&NodeContextWithTime::new(cx, now));
-        let spare = core.spare().saturating_add(TAKEOVER_SEQUENCE_ALLOWANCE);
+        core.note_checkpoint_age(now.mono.since(answered));
+        core.skip_values_of_previous_owner(&NodeContextWithTime::new(cx, now));
+        let sequence_gap = core.takeover_cseq_gap().saturating_add(TAKEOVER_SEQUENCE_ALLOWANCE);
         for side in SIDES {
-            core.media.renumber(side, spare);
-            if let Some(path) = core.paths.first_mut() {
-                path.leg_mut(side).dialog.take_over(spare);
+            core.media.raise_sdp_version(side, sequence_gap);
+            if let Some(path) = core.leg_pairs.first_mut() {
+                path.leg_mut(side).dialog.take_over(sequence_gap);
             }
         }
     }

@@ -39,7 +39,7 @@ impl TestCalls {
     /// Expects an INVITE from `source` that tests the `gateway` of `trunk` with this index, or else its registration.
     /// `random` must be unguessable. `None` if there are [`Self::MAX_CONCURRENT`] test calls already.
     #[must_use]
-    pub fn expect(
+    pub fn expect_test_call(
         self: &Arc<Self>,
         trunk: &str,
         gateway: Option<usize>,
@@ -60,13 +60,13 @@ impl TestCalls {
     }
 
     /// The index of the gateway that the test call with this Call-ID must use.
-    pub(crate) fn gateway(&self, call_id: &str) -> Option<usize> {
+    pub(crate) fn required_gateway(&self, call_id: &str) -> Option<usize> {
         let call_id = Some(call_id).filter(|id| id.starts_with(Self::CALL_ID_PREFIX))?;
         self.lock().iter().find(|one| *one.call_id == *call_id)?.gateway
     }
 
     /// The stand-in trunk of an expected test call; `None` for any other INVITE.
-    pub(crate) fn origin(&self, invite: &Message, flow: &Flow) -> Option<Arc<Trunk>> {
+    pub(crate) fn find_origin_trunk(&self, invite: &Message, flow: &Flow) -> Option<Arc<Trunk>> {
         let call_id = Some(invite.call_id()).filter(|id| id.starts_with(Self::CALL_ID_PREFIX))?;
         let is_source = |source: SocketAddr| {
             (source.ip().to_canonical(), source.port()) == (flow.remote.ip().to_canonical(), flow.remote.port())

@@ -27,6 +27,7 @@ mod outline;
 pub mod param;
 pub mod peek;
 pub mod push;
+pub mod q850;
 pub mod recording;
 pub mod sdp;
 mod sent_request;

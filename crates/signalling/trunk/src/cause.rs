@@ -41,6 +41,13 @@ pub enum AttemptFailure {
 }
 
 impl AttemptFailure {
+    /// A failure that the switch itself finds, as a SIP status `code` with a Q.850 cause.
+    #[must_use]
+    pub const fn with_cause(code: u16, q850: u16) -> Self {
+        // A cause has seven bits.
+        Self::Response { code, q850: Some((q850 & 0x7f) as u8) }
+    }
+
     /// The equivalent SIP status code (RFC 3261 §8.1.3.1).
     #[must_use]
     pub const fn code(self) -> u16 {

@@ -377,7 +377,7 @@ impl Node {
         let replicated = before.map_or_else(
             || own.clone(),
             |StoredCheckpoint { replicated: (written, before), .. }| {
-                let replicated = (written, Checkpoint::acknowledged(&before).expect("a checkpoint of our own"));
+                let replicated = (written, Checkpoint::with_caller_ack(&before).expect("a checkpoint of our own"));
                 let again = |(written, bytes): &(Now, Vec<u8>)| {
                     let cx = NodeContext { view: &self.view, settings: &self.settings, locals: &self.locals };
                     let call = Call::restore(bytes, now.mono.since(written.mono), &cx, now);
@@ -412,7 +412,7 @@ impl Node {
     }
 
     fn replace(&mut self, now: Now, at: usize) {
-        if !self.calls[at].is_held() {
+        if !self.calls[at].has_complete_checkpoint() {
             return;
         }
         let bytes = self.calls[at].checkpoint(now);
@@ -473,7 +473,7 @@ impl Node {
                     .map(|reply| Input::Replied { id, reply: reply.into() });
             }
             Effect::ExpectCallback { caller, period } => {
-                self.settings.callbacks.expect(now.mono, [(caller, period)]);
+                self.settings.callbacks.expect_callbacks(now.mono, [(caller, period)]);
             }
             Effect::StartRecording { accounts } => self.recordings.push(accounts),
             Effect::ActionEnded(_)

@@ -45,7 +45,7 @@ pub type ChargeFn = Box<dyn FnMut(&CdrRow, &mut dyn FnMut(Name, Day, Money), &mu
 #[derive(Debug, Default)]
 pub(crate) struct PostedRows {
     /// The charges of the rows below this number are posted to the ledger, or are being posted.
-    place: u64,
+    first_unposted: u64,
     /// The number of the first finished row that this process wrote.
     pub(crate) first: u64,
     /// The ledger's cursor before this process's first posting; `None` until it may have posted.
@@ -55,12 +55,12 @@ pub(crate) struct PostedRows {
     /// Ordered ranges of rows that this process wrote for calls other than its own.
     others: Vec<Range<u64>>,
     /// One more than the number of the last row that has a charge.
-    priced: u64,
+    priced_rows_end: u64,
     /// When the ledger was last fully up to date.
-    heard: Option<Instant>,
+    up_to_date_at: Option<Instant>,
     /// The time since which all CDR rows left by this node's earlier processes and by removed nodes have been ready to
     /// be charged.
-    clean: Option<Instant>,
+    earlier_rows_posted_since: Option<Instant>,
 }
 
 /// The summed charges of a range of rows.
@@ -74,28 +74,28 @@ pub(crate) struct ChargeTotals {
     /// More unposted rows follow the range.
     pub(crate) is_cut: bool,
     /// The range covers all remaining rows of this node's earlier processes and of removed nodes.
-    pub(crate) settles: bool,
+    pub(crate) completes_earlier_charges: bool,
 }
 
 impl PostedRows {
     pub(super) fn new(first: u64) -> Self {
         // Assume that earlier processes' rows are priced until they are read.
-        Self { first, priced: first, ..Self::default() }
+        Self { first, priced_rows_end: first, ..Self::default() }
     }
 
     /// Records newly written rows.
-    pub(super) fn note(&mut self, first: u64, count: u64, are_priced: bool) {
+    pub(super) fn note_written_rows(&mut self, first: u64, count: u64, are_priced: bool) {
         if are_priced {
-            self.priced = first + count;
+            self.priced_rows_end = first + count;
         }
     }
 
     /// Records newly written rows that do not belong to this process's calls.
-    pub(super) fn note_others(&mut self, first: u64, count: u64) {
+    pub(super) fn note_foreign_rows(&mut self, first: u64, count: u64) {
         if count == 0 {
             return;
         }
-        self.note(first, count, true);
+        self.note_written_rows(first, count, true);
         match self.others.last_mut() {
             Some(last) if last.end == first => last.end += count,
             _ => self.others.push(first..first + count),
@@ -103,7 +103,7 @@ impl PostedRows {
     }
 
     /// Whether a row certainly belongs to a call of this process.
-    fn is_own(&self, number: u64) -> bool {
+    fn is_own_row(&self, number: u64) -> bool {
         number >= self.first && !self.others.iter().any(|others| others.contains(&number))
     }
 }
@@ -111,23 +111,26 @@ impl PostedRows {
 impl OutboxState {
     /// Limits the CSV export to rows whose charges are already posted, if the ledger was recently up to date. Returns
     /// the lowered `bound`.
-    pub(super) fn bound_by_ledger(&self, bound: u64, now: Instant) -> u64 {
-        let is_near = self.booked.heard.is_some_and(|heard| now.since(heard) < EXPORT_WAIT_FOR_POSTING);
-        if is_near { bound.min(self.log.cursor(LEDGER_READER_NAME)) } else { bound }
+    pub(super) fn limit_export_to_posted_rows(&self, bound: u64, now: Instant) -> u64 {
+        let is_near = self.posted_rows.up_to_date_at.is_some_and(|heard| now.since(heard) < EXPORT_WAIT_FOR_POSTING);
+        if is_near { bound.min(self.log.reader_cursor(LEDGER_READER_NAME)) } else { bound }
     }
 
     /// Records that the charges of the rows below `place` are posted to the ledger. A disk restored from an older image
     /// may have fewer rows than that, and new rows are then numbered from `place` on.
-    pub(crate) fn note_booked(&mut self, place: u64) -> Result<(), Error> {
-        let unread = self.booked.place.max(self.booked.first).max(self.log.cursor(LEDGER_READER_NAME));
-        self.booked.overtaken.extend(Some(unread..place.min(self.log.next_row())).filter(|rows| !rows.is_empty()));
-        self.booked.place = self.booked.place.max(place);
-        if self.log.cursor(LEDGER_READER_NAME) < place {
-            let before = self.first_replicated(self.passed_by_files());
-            self.pass(LEDGER_READER_NAME, place, KeyValueBatch::default())?;
-            self.release_since(before)?;
+    pub(crate) fn note_posted(&mut self, place: u64) -> Result<(), Error> {
+        let unread =
+            self.posted_rows.first_unposted.max(self.posted_rows.first).max(self.log.reader_cursor(LEDGER_READER_NAME));
+        self.posted_rows
+            .overtaken
+            .extend(Some(unread..place.min(self.log.next_row_number())).filter(|rows| !rows.is_empty()));
+        self.posted_rows.first_unposted = self.posted_rows.first_unposted.max(place);
+        if self.log.reader_cursor(LEDGER_READER_NAME) < place {
+            let before = self.first_row_needed_in_replica(self.first_unexported_file_row());
+            self.store_reader_cursor(LEDGER_READER_NAME, place, KeyValueBatch::default())?;
+            self.release_replica_rows_since(before)?;
         }
-        self.booked.others.retain(|others| others.end > place);
+        self.posted_rows.others.retain(|others| others.end > place);
         Ok(())
     }
 
@@ -135,143 +138,152 @@ impl OutboxState {
     /// stored, charging resumes there. Otherwise it starts after the rows of earlier processes, or after all existing
     /// rows if some were written `before` the ledger existed. It never starts below `former`, the position reached
     /// under the node's identity in a previous cluster. The choice is stored, so that it survives a crash.
-    pub(crate) fn begin_booking(&mut self, former: u64, before: bool) -> Result<u64, Error> {
+    pub(crate) fn begin_posting(&mut self, former: u64, before: bool) -> Result<u64, Error> {
         let first = match self.log.get(&cursor_key(LEDGER_READER_NAME)) {
-            Some(_) => self.log.cursor(LEDGER_READER_NAME),
-            None if before => self.log.next_row(),
-            None => self.booked.first,
+            Some(_) => self.log.reader_cursor(LEDGER_READER_NAME),
+            None if before => self.log.next_row_number(),
+            None => self.posted_rows.first,
         };
         let first = first.max(former);
-        self.pass(LEDGER_READER_NAME, first, KeyValueBatch::default())?;
+        self.store_reader_cursor(LEDGER_READER_NAME, first, KeyValueBatch::default())?;
         Ok(first)
     }
 
-    /// Like [`Self::posted`], but `None` until posting has begun.
+    /// Like [`Self::first_unposted_row`], but `None` until posting has begun.
     pub(super) fn ledger_cursor(&self) -> Option<u64> {
         self.log.get(&cursor_key(LEDGER_READER_NAME)).map(number_of)
     }
 
     /// The number of the first row that is not known to be posted.
-    pub(crate) fn posted(&self) -> u64 {
-        self.log.cursor(LEDGER_READER_NAME)
+    pub(crate) fn first_unposted_row(&self) -> u64 {
+        self.log.reader_cursor(LEDGER_READER_NAME)
     }
 
     /// Records that the ledger is fully up to date.
-    pub(crate) fn note_heard(&mut self, now: Instant) {
-        self.booked.heard = Some(now);
+    pub(crate) fn note_ledger_up_to_date(&mut self, now: Instant) {
+        self.posted_rows.up_to_date_at = Some(now);
     }
 
     /// Whether all rows left by earlier processes and removed nodes were posted at the last check.
-    pub(crate) const fn has_booked_its_past(&self) -> bool {
-        self.booked.clean.is_some()
+    pub(crate) const fn has_posted_earlier_rows(&self) -> bool {
+        self.posted_rows.earlier_rows_posted_since.is_some()
     }
 
     /// Whether a posting of the rows below `until` completes the charges of this node's earlier processes and of
     /// removed nodes. Their rows must all be below `until`, and must have been ready for
     /// `RESTART_CREDIT_RELEASE_DELAY`.
-    pub(crate) fn settles(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
-        let is_clean = until >= self.booked.first
-            && self.booked.others.last().is_none_or(|last| last.end <= until)
-            && others.iter().all(|node| self.past.has_asked(*node))
+    pub(crate) fn completes_earlier_charges(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
+        let is_clean = until >= self.posted_rows.first
+            && self.posted_rows.others.last().is_none_or(|last| last.end <= until)
+            && others.iter().all(|node| self.recovery.has_asked(*node))
             && self
                 .orphans
                 .values()
                 .flatten()
-                .all(|orphan| orphan.why == OrphanReason::Abandoned || orphan.is_continued);
-        let since = if is_clean { *self.booked.clean.get_or_insert(now) } else { now };
-        self.booked.clean = is_clean.then_some(since);
+                .all(|orphan| orphan.reason == OrphanReason::Abandoned || orphan.is_continued);
+        let since = if is_clean { *self.posted_rows.earlier_rows_posted_since.get_or_insert(now) } else { now };
+        self.posted_rows.earlier_rows_posted_since = is_clean.then_some(since);
         is_clean && now.since(since) >= RESTART_CREDIT_RELEASE_DELAY
     }
 }
 
 impl Outbox {
     /// Writes the priced ones among [`PostedRows::overtaken`] again, under numbers that the ledger has yet to reach.
-    fn renumber_overtaken(&self) -> Result<(), Error> {
+    fn renumber_rows_skipped_by_ledger(&self) -> Result<(), Error> {
         loop {
-            let Some(rows) = self.state().booked.overtaken.first().cloned() else { return Ok(()) };
+            let Some(rows) = self.lock_state().posted_rows.overtaken.first().cloned() else { return Ok(()) };
             let mut unposted = Vec::new();
-            self.force()?;
-            self.read(&mut ReaderCursor::at(rows.start), rows.end, |row| {
+            self.sync_written_entries()?;
+            self.read_finished_rows(&mut ReaderCursor::starting_at(rows.start), rows.end, |row| {
                 unposted.extend(
-                    FinishedRow::read(&row.bytes)
+                    FinishedRow::decode(&row.bytes)
                         .ok()
                         .filter(|it| crate::finished_row::is_priced(&it.row) && !it.is_booked),
                 );
                 true
             })?;
-            let (mut state, mut batch) = (self.state(), KeyValueBatch::default());
+            let mut state = self.lock_state();
+            let mut batch = KeyValueBatch::default();
             // A round that has timed out may still be running.
-            if state.booked.overtaken.first() != Some(&rows) {
+            if state.posted_rows.overtaken.first() != Some(&rows) {
                 continue;
             }
-            let first = state.log.next_row();
+            let first = state.log.next_row_number();
             for (number, found) in (first..).zip(&mut unposted) {
                 // The CSV export has the original.
                 found.row.extension.is_exported = true;
-                batch.put(row_key(number), found.written()?);
+                batch.put(row_key(number), found.encode()?);
             }
-            state.write(batch)?;
-            state.booked.note(first, unposted.len() as u64, true);
-            state.booked.overtaken.remove(0);
+            state.write_batch(batch)?;
+            state.posted_rows.note_written_rows(first, unposted.len() as u64, true);
+            state.posted_rows.overtaken.remove(0);
         }
     }
 
     /// Sums the charges of the CDR rows that are not yet posted to the ledger. `others` are the members that may hold
     /// replicas of this node's rows.
-    pub(crate) fn charges(
+    pub(crate) fn sum_unposted_charges(
         &self,
         reader: &mut ReaderCursor,
         (place, run): (u64, NodeRun),
         others: &[NodeId],
         scale: &mut ChargeFn,
     ) -> Result<ChargeTotals, Error> {
-        self.state().note_booked(place)?;
-        self.renumber_overtaken()?;
-        let bound = self.visible(true)?;
+        self.lock_state().note_posted(place)?;
+        self.renumber_rows_skipped_by_ledger()?;
+        let bound = self.first_invisible_row(true)?;
         let (own, first) = {
-            let state = self.state();
-            let first = place.max(state.log.cursor(LEDGER_READER_NAME));
+            let state = self.lock_state();
+            let first = place.max(state.log.reader_cursor(LEDGER_READER_NAME));
             // No more rows are written below the bound, so this snapshot stays valid.
-            let known = &state.booked;
+            let known = &state.posted_rows;
             let own = PostedRows {
                 first: known.first,
                 others: known.others.clone(),
-                priced: known.priced,
+                priced_rows_end: known.priced_rows_end,
                 ..PostedRows::default()
             };
             (own, first)
         };
         reader.skip_to(first);
-        if first >= own.first && first >= own.priced {
+        if first >= own.first && first >= own.priced_rows_end {
             // Unpriced rows need not be read.
             reader.skip_to(bound);
         }
-        let (mut sums, mut rows, mut pace) =
-            (BTreeMap::<(Name, Option<NodeRun>, Day), Money>::new(), 0, ExportThrottle::steady());
+        let mut sums = BTreeMap::<(Name, Option<NodeRun>, Day), Money>::new();
+        let mut rows = 0;
+        let mut pace = ExportThrottle::throttled();
         let mut usage = BundleUsageSums::default();
         let mut take = |row: &LoggedRow| {
             if rows == MAX_ROWS_PER_LEDGER_POSTING || sums.len() + usage.count() >= MAX_ACCOUNT_TOTALS_PER_POSTING {
                 return false;
             }
             rows += 1;
-            pace.step();
+            pace.count_row();
             // The export quarantines unreadable rows.
             if let Some(found) = row.decode().ok().filter(|found| !found.is_booked) {
-                let run = own.is_own(row.number).then_some(run);
+                let run = own.is_own_row(row.number).then_some(run);
                 let mut add = |account, day, amount| *sums.entry((account, run, day)).or_default() += amount;
                 scale(&found.row, &mut add, &mut usage);
             }
             true
         };
-        if reader.next() < bound {
-            self.read(reader, bound, &mut take)?;
+        if reader.next_row_number() < bound {
+            self.read_finished_rows(reader, bound, &mut take)?;
         }
         let charge = |((account, run, day), amount)| DailyCallCharge { account, run, day, amount };
-        let (charges, until) = (sums.into_iter().map(charge).collect(), reader.next());
-        let mut state = self.state();
+        let charges = sums.into_iter().map(charge).collect();
+        let until = reader.next_row_number();
+        let mut state = self.lock_state();
         // From now on these rows count as possibly posted, whatever the ledger responds.
-        state.booked.place = state.booked.place.max(until);
-        let settles = state.settles(until, others, supervise::now().mono);
-        Ok(ChargeTotals { charges, usage: usage.into_vec(), until, is_cut: until < bound && rows > 0, settles })
+        state.posted_rows.first_unposted = state.posted_rows.first_unposted.max(until);
+        let completes_earlier_charges = state.completes_earlier_charges(until, others, supervise::now().mono);
+        Ok(ChargeTotals {
+            charges,
+            usage: usage.into_vec(),
+            until,
+            is_cut: until < bound && rows > 0,
+            completes_earlier_charges,
+        })
     }
 }

@@ -3,8 +3,8 @@
 //! CDRs.
 
 use super::{Outbox, OutboxState, close_orphan};
-use crate::error::{Error, failed};
-use crate::finished_row::{FinishedRow, row_of, written};
+use crate::error::{Error, storage_error};
+use crate::finished_row::{FinishedRow, encode_own_row, row_of};
 use crate::op::KeyValueBatch;
 use call_record::CallId;
 use call_record::CdrRow;
@@ -27,14 +27,14 @@ const ORPHAN_BATCH_ROWS: usize = 1_024;
 /// already stores when the call was last active on this node, because only a later process may be able to finalise it.
 pub(crate) struct OrphanedRow {
     pub(crate) key: [u8; 9],
-    pub(crate) why: OrphanReason,
+    pub(crate) reason: OrphanReason,
     /// Another node has taken the call over, so this row can at most correct its CDR.
     pub(crate) is_continued: bool,
 }
 
 impl OrphanedRow {
-    pub(crate) const fn new(key: [u8; 9], why: OrphanReason) -> Self {
-        Self { key, why, is_continued: false }
+    pub(crate) const fn new(key: [u8; 9], reason: OrphanReason) -> Self {
+        Self { key, reason, is_continued: false }
     }
 }
 
@@ -60,7 +60,7 @@ impl TakenOverCalls {
     /// it before it last restarted or rejoined.
     const MAX_CALLS: usize = 200_000;
 
-    pub(crate) fn note(&mut self, call: CallId, now: Wall) {
+    pub(crate) fn add_call(&mut self, call: CallId, now: Wall) {
         if self.0.len() >= Self::MAX_CALLS {
             let oldest = now.0.saturating_sub(3_600_000);
             self.0.retain(|_, at| at.0 > oldest);
@@ -71,7 +71,7 @@ impl TakenOverCalls {
     }
 
     /// Whether this process took the call over and still has it.
-    pub(crate) fn has(&self, call: CallId) -> bool {
+    pub(crate) fn has_call(&self, call: CallId) -> bool {
         self.0.contains_key(&call)
     }
 }
@@ -80,30 +80,34 @@ impl Outbox {
     /// Turns every open row of an earlier process into a final one.
     pub(crate) fn close_orphans(&self) -> Result<usize, Error> {
         let closed = {
-            let mut state = self.state();
+            let mut state = self.lock_state();
             let calls: Vec<CallId> = state.orphans.keys().copied().collect();
-            calls.into_iter().try_fold(0, |closed, call| Ok::<_, Error>(closed + state.resolve(call, true)?))?
+            calls
+                .into_iter()
+                .try_fold(0, |closed, call| Ok::<_, Error>(closed + state.resolve_orphaned_rows(call, true)?))?
         };
-        self.sync()?;
+        self.sync_with_heartbeat()?;
         Ok(closed)
     }
 
     /// Gives up a live call. Its open rows wait like those of a crashed process.
-    pub(crate) fn abandon(&self, call: CallId) {
-        let ended = self.steady();
-        self.state().abandon(call, ended);
+    pub(crate) fn abandon_call(&self, call: CallId) {
+        let ended = self.steady_wall_time();
+        self.lock_state().abandon_call(call, ended);
     }
 
     /// Deletes the expired records of calls that this node took over. It works in small batches, because every call
     /// needs the lock that it holds.
-    pub(crate) fn forget_taken(&self, now: Wall) -> Result<(), Error> {
+    pub(crate) fn forget_expired_takeovers(&self, now: Wall) -> Result<(), Error> {
         let oldest = now.0.saturating_sub(u64::try_from(TAKEOVER_RETENTION.as_millis()).unwrap_or(0));
         let mut from = b"t".to_vec();
         loop {
-            let (mut state, mut batch, mut last) = (self.state(), KeyValueBatch::default(), None);
+            let mut state = self.lock_state();
+            let mut batch = KeyValueBatch::default();
+            let mut last = None;
             for (key, value) in state
                 .log
-                .from(&from)
+                .entries_from(&from)
                 .take_while(|(key, _)| matches!(key.first(), Some(b't' | b'u')))
                 .take(ORPHAN_BATCH_ROWS)
             {
@@ -112,7 +116,7 @@ impl Outbox {
                 }
                 last = Some(key.to_vec());
             }
-            state.write(batch)?;
+            state.write_batch(batch)?;
             let Some(mut behind) = last else { return Ok(()) };
             behind.push(0);
             from = behind;
@@ -123,8 +127,8 @@ impl Outbox {
 impl OutboxState {
     /// Finds the rows that an earlier process left open, and returns their count.
     pub(crate) fn find_orphans(&mut self) -> Result<usize, Error> {
-        let ended = self.last_beat()?;
-        let there = self.log.from(b"o").take_while(|(key, _)| key.starts_with(b"o"));
+        let ended = self.last_heartbeat()?;
+        let there = self.log.entries_from(b"o").take_while(|(key, _)| key.starts_with(b"o"));
         let keys: Vec<[u8; 9]> = there.filter_map(|(key, _)| key.try_into().ok()).collect();
         let mut found = 0;
         for page in keys.chunks(ORPHAN_BATCH_ROWS) {
@@ -135,13 +139,13 @@ impl OutboxState {
                     Ok(row) => {
                         let orphan = OrphanedRow::new(*key, OrphanReason::Left);
                         self.orphans.entry(row.call).or_default().push(orphan);
-                        end(&mut ends, key, row, ended)?;
+                        store_end_time(&mut ends, key, row, ended)?;
                         found += 1;
                     }
-                    Err(error) => self.set_aside(key, &value, &error)?,
+                    Err(error) => self.set_aside_unreadable_value(key, &value, &error)?,
                 }
             }
-            self.write(ends)?;
+            self.write_batch(ends)?;
         }
         Ok(found)
     }
@@ -166,52 +170,52 @@ impl OutboxState {
     }
 
     /// Gives up a live call, whose open rows then wait for a decision on which node closes them; see
-    /// [`Outbox::abandon`].
-    pub(crate) fn abandon(&mut self, call: CallId, ended: Wall) {
-        self.retaken.0.remove(&call);
-        let keys = self.forget_open(call);
+    /// [`Outbox::abandon_call`].
+    pub(crate) fn abandon_call(&mut self, call: CallId, ended: Wall) {
+        self.taken_over_calls.0.remove(&call);
+        let keys = self.forget_open_rows(call);
         if keys.is_empty() {
             return;
         }
-        if let Err(error) = self.end_all(call, &keys, ended) {
+        if let Err(error) = self.end_all_open_rows(call, &keys, ended) {
             tracing::error!(%error, "cdr: failed to store the end time of a call that this node gave up to another node; after a restart its duration may be too long");
         }
         let orphans = keys.into_iter().map(|key| OrphanedRow::new(key, OrphanReason::Abandoned));
         self.orphans.entry(call).or_default().extend(orphans);
     }
 
-    fn end_all(&mut self, call: CallId, keys: &[[u8; 9]], ended: Wall) -> Result<(), Error> {
+    fn end_all_open_rows(&mut self, call: CallId, keys: &[[u8; 9]], ended: Wall) -> Result<(), Error> {
         let mut ends = KeyValueBatch::default();
         self.delete_teardown(&mut ends, call);
         for key in keys {
             if let Some(Ok(row)) = self.log.get(key).map(row_of) {
-                end(&mut ends, key, row, ended)?;
+                store_end_time(&mut ends, key, row, ended)?;
             }
         }
-        self.write(ends)
+        self.write_batch(ends)
     }
 
     /// Deletes the open rows of a call that certainly continues on another node.
-    pub(crate) fn discard(&mut self, call: CallId) -> Result<(), Error> {
+    pub(crate) fn discard_open_rows(&mut self, call: CallId) -> Result<(), Error> {
         let mut batch = KeyValueBatch::default();
-        self.retaken.0.remove(&call);
+        self.taken_over_calls.0.remove(&call);
         self.delete_teardown(&mut batch, call);
-        self.forget_open(call).into_iter().for_each(|key| batch.delete(key));
-        self.write(batch)?;
-        self.pass_on(call)
+        self.forget_open_rows(call).into_iter().for_each(|key| batch.delete(key));
+        self.write_batch(batch)?;
+        self.note_passed_on(call)
     }
 
     /// A call's orphaned rows.
-    pub(crate) fn observations(&self, call: CallId) -> Vec<FinishedRow> {
+    pub(crate) fn orphaned_rows(&self, call: CallId) -> Vec<FinishedRow> {
         let orphans = self.orphans.get(&call).into_iter().flatten();
         // They were readable when they became orphans.
-        orphans.filter_map(|orphan| FinishedRow::read(self.log.get(&orphan.key)?).ok()).collect()
+        orphans.filter_map(|orphan| FinishedRow::decode(self.log.get(&orphan.key)?).ok()).collect()
     }
 
     /// Finalises the rows from this node's last ownership of a call if it `is_ours`, and deletes all other orphaned
     /// rows of it. Returns the count of the former.
-    pub(crate) fn resolve(&mut self, call: CallId, is_ours: bool) -> Result<usize, Error> {
-        let mut rows = self.observations(call);
+    pub(crate) fn resolve_orphaned_rows(&mut self, call: CallId, is_ours: bool) -> Result<usize, Error> {
+        let mut rows = self.orphaned_rows(call);
         rows.retain(|found| Some(found.row.takeovers) == self.waiting_takeovers(call));
         let is_new = is_ours && !self.has_published(call);
         self.replace_orphans(call, if is_new { &rows } else { &[] }).map(|()| rows.len())
@@ -219,61 +223,62 @@ impl OutboxState {
 
     /// Atomically replaces a call's orphaned rows with the finished rows that they add to its CDRs.
     pub(crate) fn replace_orphans(&mut self, call: CallId, added: &[FinishedRow]) -> Result<(), Error> {
-        let (Some(orphans), mut batch) = (self.orphans.get(&call), KeyValueBatch::default()) else { return Ok(()) };
+        let Some(orphans) = self.orphans.get(&call) else { return Ok(()) };
+        let mut batch = KeyValueBatch::default();
         orphans.iter().for_each(|orphan| batch.delete(orphan.key));
         if added.iter().any(|found| found.row.is_final) {
             note_published(&mut batch, call);
         }
-        self.append(batch, added)?;
+        self.append_foreign_rows(batch, added)?;
         self.orphans.remove(&call);
-        if self.log.get(&published_key(call)).is_some() { Ok(()) } else { self.pass_on(call) }
+        if self.log.get(&published_key(call)).is_some() { Ok(()) } else { self.note_passed_on(call) }
     }
 
     /// Whether this node has written the final row of a call that it no longer carries, after a takeover or a merge.
     pub(crate) fn has_published(&self, call: CallId) -> bool {
-        self.log.get(&published_key(call)).is_some() || self.has_taken(call) && !self.orphans.contains_key(&call)
+        self.log.get(&published_key(call)).is_some() || self.has_taken_over(call) && !self.orphans.contains_key(&call)
     }
 
     /// Records that another node will finalise this call's CDR. This node must stop reporting that it once took the
     /// call over, or the call's current node would leave the CDR to this one.
-    fn pass_on(&mut self, call: CallId) -> Result<(), Error> {
-        if self.retaken.has(call) {
+    fn note_passed_on(&mut self, call: CallId) -> Result<(), Error> {
+        if self.taken_over_calls.has_call(call) {
             return Ok(());
         }
         let now = supervise::now().wall.0;
         let until = now + u64::try_from(TAKEOVER_UNDECIDED_PERIOD.as_millis()).unwrap_or(0);
         let mut batch = KeyValueBatch::default();
-        // `forget_taken` expires entries by the first number, and earlier releases read it as a takeover.
-        batch.put(taken_key(call), postcard::to_allocvec(&(now, until)).map_err(failed)?);
-        self.write(batch)
+        // `forget_expired_takeovers` expires entries by the first number, and earlier releases read it as a takeover.
+        batch.put(taken_key(call), postcard::to_allocvec(&(now, until)).map_err(storage_error)?);
+        self.write_batch(batch)
     }
 
     /// Whether this node took the call over and has not lost it since.
-    pub(crate) fn has_taken(&self, call: CallId) -> bool {
-        self.log.get(&taken_key(call)).is_some_and(|value| passed_on(value).is_none())
+    pub(crate) fn has_taken_over(&self, call: CallId) -> bool {
+        self.log.get(&taken_key(call)).is_some_and(|value| passed_on_until(value).is_none())
     }
 
     /// Whether this node left the call's CDRs to another node in the last few days.
-    pub(crate) fn has_passed_on(&self, call: CallId) -> bool {
-        self.log.get(&taken_key(call)).and_then(passed_on).is_some()
+    pub(crate) fn has_left_cdrs_to_other_node(&self, call: CallId) -> bool {
+        self.log.get(&taken_key(call)).and_then(passed_on_until).is_some()
     }
 
     /// Whether another node has only just taken the call from this one.
-    pub(crate) fn has_just_passed_on(&self, call: CallId, now: Wall) -> bool {
-        self.log.get(&taken_key(call)).and_then(passed_on).is_some_and(|until| now < until)
+    pub(crate) fn was_call_just_taken_over(&self, call: CallId, now: Wall) -> bool {
+        self.log.get(&taken_key(call)).and_then(passed_on_until).is_some_and(|until| now < until)
     }
 }
 
 /// Until when a call passed on to another node is reported as undecided; `None` if this node still has it or has closed
 /// it.
-fn passed_on(value: &[u8]) -> Option<Wall> {
+fn passed_on_until(value: &[u8]) -> Option<Wall> {
     postcard::from_bytes::<(u64, u64)>(value).ok().map(|(_, until)| Wall(until))
 }
 
 /// Stores in an open row when its call was last active here.
-fn end(batch: &mut KeyValueBatch, key: &[u8], mut row: CdrRow, ended: Wall) -> Result<(), Error> {
+fn store_end_time(batch: &mut KeyValueBatch, key: &[u8], mut row: CdrRow, ended: Wall) -> Result<(), Error> {
     if close_orphan(&mut row, ended) {
-        batch.put(key, written(&row)?);
+        batch.put(key, encode_own_row(&row)?);
     }
     Ok(())
 }

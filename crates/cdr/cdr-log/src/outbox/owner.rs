@@ -5,7 +5,7 @@
 //! replicas use an ID that includes the former cluster, because a third cluster may be formed within the grace period.
 
 use super::OutboxState;
-use crate::error::{Error, failed};
+use crate::error::{Error, storage_error};
 use crate::log::Log;
 use crate::op::{KeyValueBatch, OUTDATED_REPLICAS_KEY, copied_key, copy_key};
 use crate::wire::ReplicaVersion;
@@ -49,7 +49,7 @@ pub(crate) const fn is_former(node: NodeId) -> bool {
 }
 
 /// Builds the ID for a node of a previous cluster.
-fn former(cluster: &str, node: NodeId) -> NodeId {
+fn former_cluster_node_id(cluster: &str, node: NodeId) -> NodeId {
     let name = u64::from(crc32fast::hash(cluster.as_bytes()) >> 1);
     FORMER_CLUSTER_NODE_BIT | name << FORMER_CLUSTER_NODE_ID_BITS | node & ((1 << FORMER_CLUSTER_NODE_ID_BITS) - 1)
 }
@@ -57,11 +57,11 @@ fn former(cluster: &str, node: NodeId) -> NodeId {
 /// The permanent ID of a node's outbox, which survives a change of cluster.
 #[must_use]
 pub fn number_of(cluster: &str, node: NodeId) -> u64 {
-    former(cluster, node)
+    former_cluster_node_id(cluster, node)
 }
 
 /// The ID that a node had within its previous cluster.
-pub(crate) const fn number_there(node: NodeId) -> NodeId {
+pub(crate) const fn id_in_former_cluster(node: NodeId) -> NodeId {
     node & ((1 << FORMER_CLUSTER_NODE_ID_BITS) - 1)
 }
 
@@ -73,31 +73,33 @@ const fn cluster_of(node: NodeId) -> u64 {
 /// The node and cluster that own the outbox: as stored by an earlier process, and as they are now.
 #[derive(Default)]
 pub(crate) struct OutboxOwnership {
-    found: OutboxOwner,
+    stored_owner: OutboxOwner,
     now: Option<OutboxOwner>,
 }
 
 impl OutboxOwnership {
     /// Loads the owner stored by an earlier process.
-    pub(crate) fn read(log: &Log) -> Result<Self, Error> {
-        let found =
-            log.get(OUTBOX_OWNER_KEY).map_or(Ok(OutboxOwner::default()), postcard::from_bytes).map_err(failed)?;
-        Ok(Self { found, now: None })
+    pub(crate) fn load_from_log(log: &Log) -> Result<Self, Error> {
+        let stored_owner = log
+            .get(OUTBOX_OWNER_KEY)
+            .map_or(Ok(OutboxOwner::default()), postcard::from_bytes)
+            .map_err(storage_error)?;
+        Ok(Self { stored_owner, now: None })
     }
 
     /// Whether this process has joined its cluster, so that the outbox's current owner is known.
-    pub(crate) const fn is_settled(&self) -> bool {
+    pub(crate) const fn is_owner_known(&self) -> bool {
         self.now.is_some()
     }
 
     /// This node's last incarnation (membership period) in `cluster` that wrote to the outbox; 0 if unknown.
     pub(crate) fn last_incarnation(&self, cluster: &str) -> u64 {
-        if self.found.cluster == cluster { self.found.incarnation } else { 0 }
+        if self.stored_owner.cluster == cluster { self.stored_owner.incarnation } else { 0 }
     }
 
     /// The IDs that this outbox may have had before.
-    pub(crate) fn formers(&self) -> impl Iterator<Item = u64> {
-        let homes = self.now.iter().chain(std::iter::once(&self.found));
+    pub(crate) fn former_ids(&self) -> impl Iterator<Item = u64> {
+        let homes = self.now.iter().chain(std::iter::once(&self.stored_owner));
         homes.flat_map(|home| {
             let noted = home.formers.iter().map(|former| former.node);
             noted.chain(std::iter::once(number_of(&home.cluster, home.node)))
@@ -113,7 +115,7 @@ impl OutboxOwnership {
     }
 
     /// Whether `node` is a former identity of this node.
-    fn was(&self, node: NodeId) -> bool {
+    fn is_former_identity(&self, node: NodeId) -> bool {
         let mut formers = self.now.iter().flat_map(|home| &home.formers).rev();
         if cluster_of(node) != 0 {
             return formers.any(|former| former.node == node);
@@ -125,23 +127,24 @@ impl OutboxOwnership {
 
 impl OutboxState {
     /// Records the outbox's owner: once per process, and again if the node continues as a new cluster.
-    pub(crate) fn settle_in(&mut self, cluster: &str, node: NodeId, incarnation: u64) -> Result<(), Error> {
-        let found = &self.homes.found;
-        let (mut formers, is_rescued) = match &self.homes.now {
+    pub(crate) fn record_owner(&mut self, cluster: &str, node: NodeId, incarnation: u64) -> Result<(), Error> {
+        let found = &self.ownership.stored_owner;
+        let (mut formers, is_rescued) = match &self.ownership.now {
             Some(home) if home.cluster == cluster => return Ok(()),
             // The replicas belong to nodes that are still members.
             Some(home) => (home.formers.clone(), true),
             None => (found.formers.clone(), false),
         };
-        let (mut batch, mut moved) = (KeyValueBatch::default(), Vec::new());
+        let mut batch = KeyValueBatch::default();
+        let mut moved = Vec::new();
         if !is_rescued && !found.cluster.is_empty() && found.cluster != cluster {
             // The new cluster uses the same IDs for other nodes.
             batch.delete(OUTDATED_REPLICAS_KEY);
             // Replicas from even earlier clusters already have their final IDs.
-            let copies = self.kept.nodes().into_iter().filter(|node| !is_former(*node));
-            moved.extend(copies.map(|node| (node, former(&found.cluster, node))));
+            let copies = self.replicas.replicated_nodes().into_iter().filter(|node| !is_former(*node));
+            moved.extend(copies.map(|node| (node, former_cluster_node_id(&found.cluster, node))));
             formers.push(FormerClusterIdentity {
-                node: former(&found.cluster, found.node),
+                node: former_cluster_node_id(&found.cluster, found.node),
                 until: supervise::now().wall.0,
             });
             formers.drain(..formers.len().saturating_sub(MAX_FORMER_CLUSTERS));
@@ -158,21 +161,21 @@ impl OutboxState {
             batch.delete_range(copy_key(*node), copy_key(node + 1));
         }
         let home = OutboxOwner { cluster: cluster.to_owned(), node, incarnation, formers };
-        batch.put(OUTBOX_OWNER_KEY, postcard::to_allocvec(&home).map_err(failed)?);
-        self.write(batch)?;
-        moved.iter().for_each(|(node, number)| self.kept.rename(*node, *number));
-        self.homes.now = Some(home);
+        batch.put(OUTBOX_OWNER_KEY, postcard::to_allocvec(&home).map_err(storage_error)?);
+        self.write_batch(batch)?;
+        moved.iter().for_each(|(node, number)| self.replicas.rename_replica(*node, *number));
+        self.ownership.now = Some(home);
         Ok(())
     }
 
     /// The position (last replication batch) of the replica that this node holds of `node`'s CDRs. If this node itself
     /// had the ID `node` in a previous cluster, it has the original rows, and the position ranks above that of any
     /// replica.
-    pub(crate) fn mark_of(&self, node: NodeId) -> Option<ReplicaVersion> {
-        if self.homes.was(node) {
+    pub(crate) fn replica_version_of(&self, node: NodeId) -> Option<ReplicaVersion> {
+        if self.ownership.is_former_identity(node) {
             return Some(ReplicaVersion { incarnation: u64::MAX, term: u64::MAX, number: 0, is_whole: true });
         }
-        self.kept.copy(node).map(|copy| copy.mark)
+        self.replicas.replica_info(node).map(|copy| copy.version)
     }
 }
 
@@ -193,26 +196,32 @@ mod tests {
         assert_eq!(read(&written(Some((2, 9)))).formers, [FormerClusterIdentity { node: 2, until: 9 }]);
         let homes = OutboxOwnership { now: Some(read(&written(Some((2, 9))))), ..OutboxOwnership::default() };
         assert!(
-            homes.was(FORMER_CLUSTER_NODE_BIT | 2)
-                && !homes.was(FORMER_CLUSTER_NODE_BIT | 3)
-                && !homes.was(2)
+            homes.is_former_identity(FORMER_CLUSTER_NODE_BIT | 2)
+                && !homes.is_former_identity(FORMER_CLUSTER_NODE_BIT | 3)
+                && !homes.is_former_identity(2)
                 && homes.is_over(FORMER_CLUSTER_NODE_BIT | 5)
         );
     }
 
     #[test]
     fn nodes_of_two_previous_clusters_are_distinguished() {
-        let (one, other) = (former("one", 2), former("other", 2));
+        let one = former_cluster_node_id("one", 2);
+        let other = former_cluster_node_id("other", 2);
         assert!(one != other && is_former(one) && cluster_of(one) != 0);
         let now = supervise::now().wall.0;
         let formers = vec![
             FormerClusterIdentity { node: one, until: 0 },
-            FormerClusterIdentity { node: former("other", 3), until: now },
+            FormerClusterIdentity { node: former_cluster_node_id("other", 3), until: now },
         ];
         let homes = OutboxOwnership {
             now: Some(OutboxOwner { formers, ..OutboxOwner::default() }),
             ..OutboxOwnership::default()
         };
-        assert!(homes.was(one) && !homes.was(other) && homes.is_over(one) && !homes.is_over(other));
+        assert!(
+            homes.is_former_identity(one)
+                && !homes.is_former_identity(other)
+                && homes.is_over(one)
+                && !homes.is_over(other)
+        );
     }
 }

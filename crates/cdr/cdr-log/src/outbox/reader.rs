@@ -1,12 +1,12 @@
 //! Readers of finished rows: the CSV export and any other consumer. Each has its own cursor, so one that is down blocks
 //! no other and catches up later.
 //!
-//! A reader takes the [visible](Outbox::visible) rows, [reads](Outbox::read) them in order, stores them and [commits
-//! its cursor](OutboxState::pass), from which it resumes after a crash. Delivery is therefore at least once. A row's
+//! A reader takes the [visible](Outbox::first_invisible_row) rows, [reads](Outbox::read_finished_rows) them in order, stores them and [commits
+//! its cursor](OutboxState::store_reader_cursor), from which it resumes after a crash. Delivery is therefore at least once. A row's
 //! number and `id` never change, so either can be used to deduplicate.
 
 use super::{Outbox, OutboxState};
-use crate::error::{Error, failed};
+use crate::error::{Error, storage_error};
 use crate::log::{EntryIter, SEGMENT_HEADER, cursor_key};
 use crate::op::{KeyValueBatch, KeyValueOpRef};
 use crate::recent_rows::LoggedRow;
@@ -31,12 +31,12 @@ pub(crate) struct ReaderCursor {
 
 impl ReaderCursor {
     /// A cursor that starts at row `next`.
-    pub(crate) const fn at(next: u64) -> Self {
+    pub(crate) const fn starting_at(next: u64) -> Self {
         Self { next, segment: 0, byte: 0 }
     }
 
     /// The number of the next row.
-    pub(crate) const fn next(&self) -> u64 {
+    pub(crate) const fn next_row_number(&self) -> u64 {
         self.next
     }
 
@@ -46,8 +46,13 @@ impl ReaderCursor {
     }
 
     /// Consumes the rows of one entry; returns `false` if reading should stop.
-    fn take(&mut self, changes: &[KeyValueOpRef<'_>], bound: u64, mut wants: impl FnMut(u64, &[u8]) -> bool) -> bool {
-        for (number, value) in changes.iter().filter_map(KeyValueOpRef::finished) {
+    fn consume_entry(
+        &mut self,
+        changes: &[KeyValueOpRef<'_>],
+        bound: u64,
+        mut wants: impl FnMut(u64, &[u8]) -> bool,
+    ) -> bool {
+        for (number, value) in changes.iter().filter_map(KeyValueOpRef::finished_row) {
             if number < self.next {
                 continue;
             }
@@ -63,9 +68,14 @@ impl ReaderCursor {
 impl OutboxState {
     /// Stores that the named reader has consumed the CDR rows below `next`, together with the changes in `batch`. The
     /// reader resumes from there even after a crash.
-    pub(crate) fn pass(&mut self, reader: &str, next: u64, mut batch: KeyValueBatch) -> Result<(), Error> {
+    pub(crate) fn store_reader_cursor(
+        &mut self,
+        reader: &str,
+        next: u64,
+        mut batch: KeyValueBatch,
+    ) -> Result<(), Error> {
         batch.put(cursor_key(reader), next.to_be_bytes());
-        self.write(batch)?;
+        self.write_batch(batch)?;
         self.log.release_recent_rows();
         Ok(())
     }
@@ -75,26 +85,26 @@ impl Outbox {
     /// Returns the row number below which finished CDR rows may be given to readers, because they can no longer be
     /// withdrawn. Those rows are synced to disk. If `waits` is set, they have also been replicated or have waited too
     /// long for that.
-    pub(crate) fn visible(&self, waits: bool) -> Result<u64, Error> {
+    pub(crate) fn first_invisible_row(&self, waits: bool) -> Result<u64, Error> {
         let (bound, synced) = {
-            let state = self.state();
-            let copied = if waits { state.lag.bound(supervise::now().mono) } else { u64::MAX };
-            (copied.min(state.log.next_row()), state.log.synced_rows())
+            let state = self.lock_state();
+            let copied = if waits { state.backlog.first_unexportable_row(supervise::now().mono) } else { u64::MAX };
+            (copied.min(state.log.next_row_number()), state.log.synced_rows())
         };
         if synced < bound {
-            self.force()?;
+            self.sync_written_entries()?;
         }
         Ok(bound)
     }
 
-    /// As [`Self::visible`] with `waits`, for a frequent reader, which leaves all syncing to the group sync.
-    pub(crate) fn committed(&self) -> u64 {
-        let state = self.state();
-        state.lag.bound(supervise::now().mono).min(state.log.synced_rows())
+    /// As [`Self::first_invisible_row`] with `waits`, for a frequent reader, which leaves all syncing to the group sync.
+    pub(crate) fn first_uncommitted_row(&self) -> u64 {
+        let state = self.lock_state();
+        state.backlog.first_unexportable_row(supervise::now().mono).min(state.log.synced_rows())
     }
 
     /// Reads a reader's unread finished rows below `bound`, until `take` declines one.
-    pub(crate) fn read(
+    pub(crate) fn read_finished_rows(
         &self,
         reader: &mut ReaderCursor,
         bound: u64,
@@ -114,9 +124,9 @@ impl Outbox {
 
     /// The rows from `first` and below `bound`, and whether each is withdrawn; `None` unless all are in memory.
     fn recent_rows(&self, first: u64, bound: u64) -> Option<Vec<(Arc<LoggedRow>, bool)>> {
-        let state = self.state();
-        let rows = state.log.recent_rows.from(first)?.take_while(|row| row.number < bound);
-        Some(rows.map(|row| (Arc::clone(row), state.log.withdrawn().contains(&row.number))).collect())
+        let state = self.lock_state();
+        let rows = state.log.recent_rows.rows_from(first)?.take_while(|row| row.number < bound);
+        Some(rows.map(|row| (Arc::clone(row), state.log.withdrawn_rows().contains(&row.number))).collect())
     }
 
     fn read_segments(
@@ -128,26 +138,28 @@ impl Outbox {
         let mut length = READ_CHUNK_BYTES;
         loop {
             let (found, last, withdrawn) = {
-                let state = self.state();
-                (state.log.segment_from(reader.segment), state.log.last_segment(), state.log.withdrawn().clone())
+                let state = self.lock_state();
+                (state.log.segment_from(reader.segment), state.log.last_segment(), state.log.withdrawn_rows().clone())
             };
             let (Some((number, segment)), Some((last, _))) = (found, last) else { return Ok(()) };
             if number != reader.segment || reader.byte == 0 {
-                (reader.segment, reader.byte) = (number, SEGMENT_HEADER.len() as u64);
+                reader.segment = number;
+                reader.byte = SEGMENT_HEADER.len() as u64;
             }
             let end = segment.bytes.min(reader.byte + length);
-            let (bytes, is_there) = match self.disk().read(number, reader.byte, end) {
+            let (bytes, is_there) = match self.segment_directory().read_segment(number, reader.byte, end) {
                 // The segment was deleted after all readers that retain it passed it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => (Vec::new(), false),
-                bytes => (bytes.map_err(failed)?, true),
+                bytes => (bytes.map_err(storage_error)?, true),
             };
-            let (begin, mut entries) = (reader.byte, EntryIter::new(&bytes));
+            let begin = reader.byte;
+            let mut entries = EntryIter::new(&bytes);
             while let Some(entry) = entries.decode::<KeyValueOpRef<'_>>() {
                 let wants = |number, value: &[u8]| withdrawn.contains(&number) || take(number, value);
-                if !reader.take(&entry.changes, bound, wants) {
+                if !reader.consume_entry(&entry.changes, bound, wants) {
                     return Ok(());
                 }
-                reader.byte = begin + entries.at() as u64;
+                reader.byte = begin + entries.offset() as u64;
             }
             if is_there && end < segment.bytes {
                 // The next entry was truncated, and may be longer than the whole chunk.
@@ -166,7 +178,8 @@ impl Outbox {
                 return Ok(());
             }
             // The next segment starts with any entries that were unreadable in this one.
-            (reader.segment, reader.byte) = (number + 1, 0);
+            reader.segment = number + 1;
+            reader.byte = 0;
         }
     }
 }

@@ -6,7 +6,7 @@ use super::reader::ReaderCursor;
 use super::replicas::ReplicaInfo;
 use super::sinks::REPLICA_EXPORT_CURSOR_KEY;
 use super::{OpenRowId, Outbox, OutboxState, close_orphan, name_of};
-use crate::error::{Error, failed};
+use crate::error::{Error, storage_error};
 use crate::finished_row::FinishedRow;
 use crate::log::number_of;
 use crate::op::{KeyValueBatch, KeyValueOp, OUTDATED_REPLICAS_KEY, row_number};
@@ -40,7 +40,7 @@ impl RecoveryProgress {
 impl Outbox {
     /// Whether `node` has been asked for its replica of the CDRs that this node wrote before it restarted.
     pub(crate) fn has_asked(&self, node: NodeId) -> bool {
-        self.state().past.has_asked(node)
+        self.lock_state().recovery.has_asked(node)
     }
 
     /// Restores this node's CDRs from another node's replica, as they were at its last heartbeat (`alive`). A call that
@@ -48,16 +48,21 @@ impl Outbox {
     /// missing locally.
     ///
     /// Finished rows below `booked` were already posted to the ledger by an earlier process.
-    pub(crate) fn recall(&self, alive: Wall, rows: Vec<KeyValueOp>, booked: u64) -> Result<(usize, usize), Error> {
-        let here = self.finished_names()?;
-        self.state().recall(alive, rows, (&here, booked))
+    pub(crate) fn restore_from_replica(
+        &self,
+        alive: Wall,
+        rows: Vec<KeyValueOp>,
+        booked: u64,
+    ) -> Result<(usize, usize), Error> {
+        let here = self.list_finished_row_ids()?;
+        self.lock_state().restore_from_replica(alive, rows, (&here, booked))
     }
 
     /// The local finished rows, including exported ones that are still in the log.
-    fn finished_names(&self) -> Result<FxHashSet<OpenRowId>, Error> {
+    fn list_finished_row_ids(&self) -> Result<FxHashSet<OpenRowId>, Error> {
         let mut names = FxHashSet::default();
         self.writer.write_pending();
-        self.read(&mut ReaderCursor::at(0), u64::MAX, |row| {
+        self.read_finished_rows(&mut ReaderCursor::starting_at(0), u64::MAX, |row| {
             names.extend(postcard::from_bytes::<CdrRow>(&row.bytes).ok().map(|row| name_of(&row)));
             true
         })?;
@@ -68,14 +73,15 @@ impl Outbox {
 impl OutboxState {
     /// Records that this disk is outdated. The replicas of nodes that are removed by now may have been taken over in
     /// the time that it lacks; no other can have been.
-    pub(crate) fn note_outdated(&mut self, was_removed: impl Fn(NodeId) -> bool) -> Result<(), Error> {
-        let (mut nodes, mut batch) = (self.kept.nodes(), KeyValueBatch::default());
+    pub(crate) fn note_disk_outdated(&mut self, was_removed: impl Fn(NodeId) -> bool) -> Result<(), Error> {
+        let mut nodes = self.replicas.replicated_nodes();
+        let mut batch = KeyValueBatch::default();
         nodes.retain(|node| was_removed(*node));
-        batch.put(OUTDATED_REPLICAS_KEY, postcard::to_allocvec(&nodes).map_err(failed)?);
-        self.write(batch)
+        batch.put(OUTDATED_REPLICAS_KEY, postcard::to_allocvec(&nodes).map_err(storage_error)?);
+        self.write_batch(batch)
     }
 
-    /// Whether `node`'s replica may have been taken over already; see [`Self::note_outdated`].
+    /// Whether `node`'s replica may have been taken over already; see [`Self::note_disk_outdated`].
     pub(crate) fn is_outdated(&self, node: NodeId) -> bool {
         let nodes =
             self.log.get(OUTDATED_REPLICAS_KEY).and_then(|value| postcard::from_bytes::<Vec<NodeId>>(value).ok());
@@ -84,10 +90,19 @@ impl OutboxState {
 
     /// A page of `node`'s replica starting at `from`, if the replica is complete, is from that node's incarnation
     /// (membership period) `incarnation` or later, and has a heartbeat after `after`.
-    pub(crate) fn kept_of(&self, node: NodeId, incarnation: u64, after: u64, from: &[u8]) -> Option<ReplicaRowPage> {
-        let is_later = |copy: &&ReplicaInfo| copy.mark.incarnation >= incarnation && copy.alive > after;
-        let copy = self.kept.copy(node).filter(|copy| copy.mark.is_whole && !copy.is_taken).filter(is_later)?;
-        let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
+    pub(crate) fn replica_rows_of(
+        &self,
+        node: NodeId,
+        incarnation: u64,
+        after: u64,
+        from: &[u8],
+    ) -> Option<ReplicaRowPage> {
+        let is_later = |copy: &&ReplicaInfo| copy.version.incarnation >= incarnation && copy.alive > after;
+        let copy =
+            self.replicas.replica_info(node).filter(|copy| copy.version.is_whole && !copy.is_taken).filter(is_later)?;
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let mut next = None;
         for (there, value) in self.rows_of(node, from) {
             if bytes >= RECOVERY_PAGE_BYTES {
                 next = Some(there.to_vec());
@@ -99,24 +114,26 @@ impl OutboxState {
         Some(ReplicaRowPage { alive: copy.alive, rows, next })
     }
 
-    fn recall(
+    fn restore_from_replica(
         &mut self,
         alive: Wall,
         rows: Vec<KeyValueOp>,
         (here, booked): (&FxHashSet<OpenRowId>, u64),
     ) -> Result<(usize, usize), Error> {
         // Number the restored rows after the posted ones.
-        self.note_booked(booked)?;
+        self.note_posted(booked)?;
         // What this process has posted since are other rows with the same numbers.
-        let booked = self.booked.found_at.unwrap_or(booked);
-        let (mut open, mut finished, mut exported) = (Vec::new(), Vec::new(), 0);
-        for op in rows.into_iter().filter(|op| !op.is_of_file()) {
+        let booked = self.posted_rows.found_at.unwrap_or(booked);
+        let mut open = Vec::new();
+        let mut finished = Vec::new();
+        let mut exported = 0;
+        for op in rows.into_iter().filter(|op| !op.changes_unmirrored_file()) {
             let KeyValueOp::Put(key, value) = op else { continue };
             if key == REPLICA_EXPORT_CURSOR_KEY {
                 exported = number_of(&value);
                 continue;
             }
-            match FinishedRow::read(&value) {
+            match FinishedRow::decode(&value) {
                 Ok(found) if here.contains(&name_of(&found.row)) => {}
                 Ok(found) if key.starts_with(b"o") => open.push(found),
                 Ok(mut found) => {
@@ -124,31 +141,32 @@ impl OutboxState {
                     let is_booked = found.is_booked || row_number(&key).is_some_and(|number| number < booked);
                     finished.push(FinishedRow { is_booked, ..found });
                 }
-                Err(error) => self.set_aside(&key, &value, &error)?,
+                Err(error) => self.set_aside_unreadable_value(&key, &value, &error)?,
             }
         }
-        let keys = self.open_keys(open.len());
+        let keys = self.allocate_open_row_keys(open.len());
         let mut batch = KeyValueBatch::default();
         // Nothing else changes an earlier incarnation's rows; they wait for this recovery.
-        let left = self.orphans.values().flatten().filter(|orphan| orphan.why == OrphanReason::Left);
+        let left = self.orphans.values().flatten().filter(|orphan| orphan.reason == OrphanReason::Left);
         left.for_each(|orphan| batch.delete(orphan.key));
-        let (calls, now) = (open.iter().map(|found| found.row.call).collect::<Vec<_>>(), supervise::now().wall);
+        let calls = open.iter().map(|found| found.row.call).collect::<Vec<_>>();
+        let now = supervise::now().wall;
         for (key, FinishedRow { mut row, origin, .. }) in keys.iter().zip(open) {
             close_orphan(&mut row, alive);
             if row.takeovers > 0 {
                 note_taken(&mut batch, &row, now);
             }
-            batch.put(key, FinishedRow::bytes(&row, origin.as_ref())?);
+            batch.put(key, FinishedRow::encode_unposted(&row, origin.as_ref())?);
         }
-        self.append(batch, &finished)?;
+        self.append_foreign_rows(batch, &finished)?;
         self.orphans.retain(|_, rows| {
-            rows.retain(|orphan| orphan.why == OrphanReason::Abandoned);
+            rows.retain(|orphan| orphan.reason == OrphanReason::Abandoned);
             !rows.is_empty()
         });
         for (call, key) in calls.iter().zip(&keys) {
             self.orphans.entry(*call).or_default().push(OrphanedRow::new(*key, OrphanReason::Left));
         }
-        self.past.until = alive;
+        self.recovery.until = alive;
         Ok((calls.len(), finished.len()))
     }
 }

@@ -6,7 +6,7 @@
 
 use super::owner::is_former;
 use super::{Outbox, OutboxState};
-use crate::error::{Error, failed};
+use crate::error::{Error, storage_error};
 use crate::finished_row::OriginNode;
 use crate::log::Log;
 use crate::op::{KeyValueBatch, KeyValueOp, ROW_KEY_RANGE_END, ROW_KEY_RANGE_START, copied_key, copy_key};
@@ -30,7 +30,7 @@ const REPLICA_DELETE_BATCH_ROWS: usize = 64;
 /// The index of the replicas held by this node.
 #[derive(Default)]
 pub(crate) struct ReplicaIndex {
-    copies: BTreeMap<NodeId, ReplicaInfo>,
+    by_node: BTreeMap<NodeId, ReplicaInfo>,
     /// For each removed node, the calls in its replica that it had taken over from other nodes. Filled when the replica
     /// is scanned.
     undecided: BTreeMap<NodeId, FxHashSet<CallId>>,
@@ -39,7 +39,7 @@ pub(crate) struct ReplicaIndex {
 /// The metadata of one replica.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct ReplicaInfo {
-    pub(crate) mark: ReplicaVersion,
+    pub(crate) version: ReplicaVersion,
     /// The source node's last heartbeat, in milliseconds.
     pub(crate) alive: u64,
     /// The number of CDR rows that the source node had at its last heartbeat.
@@ -59,66 +59,70 @@ impl ReplicaInfo {
 
 impl ReplicaIndex {
     /// Loads the replicas stored by earlier processes.
-    pub(crate) fn read(log: &Log) -> Result<Self, Error> {
-        let (mut copies, mut next) = (BTreeMap::new(), 0);
+    pub(crate) fn load_from_log(log: &Log) -> Result<Self, Error> {
+        let mut by_node = BTreeMap::new();
+        let mut next = 0;
         // Seek from mark to mark, skipping the rows between.
-        while let Some((node, rest, value)) =
-            log.from(&copy_key(next)).next().and_then(|(key, value)| parse(key).map(|(node, rest)| (node, rest, value)))
+        while let Some((node, rest, value)) = log
+            .entries_from(&copy_key(next))
+            .next()
+            .and_then(|(key, value)| parse(key).map(|(node, rest)| (node, rest, value)))
         {
             if rest.is_empty() {
-                copies.insert(node, postcard::from_bytes(value).map_err(failed)?);
+                by_node.insert(node, postcard::from_bytes(value).map_err(storage_error)?);
             }
             let Some(after) = node.checked_add(1) else { break };
             next = after;
         }
-        Ok(Self { copies, ..Self::default() })
+        Ok(Self { by_node, ..Self::default() })
     }
 
     /// The metadata of the replica that this node holds of `node`'s CDRs.
-    pub(crate) fn copy(&self, node: NodeId) -> Option<&ReplicaInfo> {
-        self.copies.get(&node)
+    pub(crate) fn replica_info(&self, node: NodeId) -> Option<&ReplicaInfo> {
+        self.by_node.get(&node)
     }
 
     /// The nodes whose CDRs are replicated on this node.
-    pub(crate) fn nodes(&self) -> Vec<NodeId> {
-        self.copies.keys().copied().collect()
+    pub(crate) fn replicated_nodes(&self) -> Vec<NodeId> {
+        self.by_node.keys().copied().collect()
     }
 
     /// Removed nodes whose rows this one has taken over.
     pub(crate) fn taken_over(&self) -> Vec<NodeId> {
-        self.copies.iter().filter(|(_, copy)| copy.is_taken).map(|(node, _)| *node).collect()
+        self.by_node.iter().filter(|(_, copy)| copy.is_taken).map(|(node, _)| *node).collect()
     }
 
     /// Moves a replica to a new node ID.
-    pub(crate) fn rename(&mut self, node: NodeId, to: NodeId) {
-        if let Some(copy) = self.copies.remove(&node) {
-            self.copies.insert(to, copy);
+    pub(crate) fn rename_replica(&mut self, node: NodeId, to: NodeId) {
+        if let Some(copy) = self.by_node.remove(&node) {
+            self.by_node.insert(to, copy);
         }
     }
 
     /// Replicas of nodes that were removed or lost with their cluster, and whose rows are not yet taken over.
-    pub(crate) fn left(&self, replicated: &Replicated) -> Vec<(NodeId, ReplicaInfo)> {
-        self.gone(replicated).map(|(node, copy)| (*node, copy.clone())).collect()
+    pub(crate) fn replicas_to_take_over(&self, replicated: &Replicated) -> Vec<(NodeId, ReplicaInfo)> {
+        self.replicas_of_removed_nodes(replicated).map(|(node, copy)| (*node, copy.clone())).collect()
     }
 
-    fn gone(&self, replicated: &Replicated) -> impl Iterator<Item = (&NodeId, &ReplicaInfo)> {
+    fn replicas_of_removed_nodes(&self, replicated: &Replicated) -> impl Iterator<Item = (&NodeId, &ReplicaInfo)> {
         let is_gone = |node: NodeId| is_former(node) || replicated.was_removed(node);
-        self.copies.iter().filter(move |(node, copy)| !copy.is_taken && is_gone(**node))
+        self.by_node.iter().filter(move |(node, copy)| !copy.is_taken && is_gone(**node))
     }
 
     /// The number of rows held for other nodes.
     pub(crate) fn len(&self) -> u64 {
-        self.copies.values().filter(|copy| !copy.is_taken).map(|copy| copy.rows).sum()
+        self.by_node.values().filter(|copy| !copy.is_taken).map(|copy| copy.rows).sum()
     }
 
     /// Whether a removed node's replica may still hold rows of this call, because that node had taken it over.
     pub(crate) fn is_undecided(&self, replicated: &Replicated, call: CallId) -> bool {
         // A replica that has not been scanned may contain any call.
-        self.gone(replicated).any(|(node, _)| self.undecided.get(node).is_none_or(|calls| calls.contains(&call)))
+        self.replicas_of_removed_nodes(replicated)
+            .any(|(node, _)| self.undecided.get(node).is_none_or(|calls| calls.contains(&call)))
     }
 
     /// Whether a removed node's replica has been scanned.
-    pub(crate) fn is_looked_into(&self, node: NodeId) -> bool {
+    pub(crate) fn was_scanned(&self, node: NodeId) -> bool {
         self.undecided.contains_key(&node)
     }
 
@@ -129,9 +133,9 @@ impl ReplicaIndex {
 
     /// Whether a replication batch can be accepted: it changes only CDR rows, and there is room for all of its node's
     /// rows.
-    fn takes(&self, node: NodeId, part: &ReplicationBatch) -> bool {
-        let is_of_rows = part.changes.iter().all(KeyValueOp::is_of_rows);
-        let has_room = self.has_room_for(node, part.rows);
+    fn accepts_batch(&self, node: NodeId, part: &ReplicationBatch) -> bool {
+        let is_of_rows = part.changes.iter().all(KeyValueOp::changes_replicated_rows);
+        let has_room = self.has_space_for(node, part.rows);
         if !is_of_rows {
             metrics::counter!("tandem_parcels_refused_total").increment(1);
         } else if !has_room {
@@ -141,8 +145,8 @@ impl ReplicaIndex {
     }
 
     /// Whether there is room for `rows` rows of a node in addition to the other replicas.
-    fn has_room_for(&self, node: NodeId, rows: u64) -> bool {
-        let others = self.copies.iter().filter(|(other, copy)| **other != node && !copy.is_taken);
+    fn has_space_for(&self, node: NodeId, rows: u64) -> bool {
+        let others = self.by_node.iter().filter(|(other, copy)| **other != node && !copy.is_taken);
         let (nodes, all) = others.fold((1, rows), |(nodes, all), (_, copy)| (nodes + 1, all.saturating_add(copy.rows)));
         all <= MAX_REPLICA_ROWS || rows <= MAX_REPLICA_ROWS / nodes
     }
@@ -152,28 +156,28 @@ impl Outbox {
     /// Applies a batch of `node`'s CDR changes to the replica held here, and syncs it. The batch must be the next in
     /// sequence or start a newer replica. Returns the replica's current position, which also acknowledges a batch that
     /// was received before.
-    pub(crate) fn keep(
+    pub(crate) fn apply_replication_batch(
         &self,
         node: NodeId,
         origin: OriginNode,
         part: ReplicationBatch,
     ) -> Result<Option<ReplicaVersion>, Error> {
         let is_alive_alone = part.changes.is_empty() && part.mark.number != 1;
-        let known = self.state().kept.copy(node).map(|copy| copy.mark);
-        if part.mark.follows(known) {
-            if !self.state().kept.takes(node, &part) {
+        let known = self.lock_state().replicas.replica_info(node).map(|copy| copy.version);
+        if part.mark.directly_follows(known) {
+            if !self.lock_state().replicas.accepts_batch(node, &part) {
                 return Ok(None);
             }
             for change in &part.changes {
                 if let (Some(known), KeyValueOp::DeleteRange(from, to)) = (known, change) {
-                    self.thin(node, known, from, to)?;
+                    self.delete_replica_rows_in_steps(node, known, from, to)?;
                 }
             }
         }
-        let (mark, is_new) = self.state().keep(node, origin, part)?;
+        let (mark, is_new) = self.lock_state().apply_replication_batch(node, origin, part)?;
         // Sync duplicates too: the batch may have been resent because the earlier sync failed.
         if !(is_alive_alone && is_new) {
-            self.force()?;
+            self.sync_written_entries()?;
         }
         Ok(mark)
     }
@@ -181,10 +185,16 @@ impl Outbox {
     /// Deletes most rows of `node`'s replica between the keys `from` and `to` in small steps, before the caller deletes
     /// the whole range. One large deletion would hold the log's lock long enough to block all calls. Stops if the
     /// replica's position is no longer `known`.
-    fn thin(&self, node: NodeId, known: ReplicaVersion, from: &[u8], to: &[u8]) -> Result<(), Error> {
+    fn delete_replica_rows_in_steps(
+        &self,
+        node: NodeId,
+        known: ReplicaVersion,
+        from: &[u8],
+        to: &[u8],
+    ) -> Result<(), Error> {
         loop {
-            let mut state = self.state();
-            if state.kept.copy(node).is_none_or(|copy| copy.mark != known) {
+            let mut state = self.lock_state();
+            if state.replicas.replica_info(node).is_none_or(|copy| copy.version != known) {
                 return Ok(());
             }
             let behind = state
@@ -195,63 +205,67 @@ impl Outbox {
             let Some(behind) = behind else { return Ok(()) };
             let mut batch = KeyValueBatch::default();
             batch.delete_range(copied_key(node, from), copied_key(node, &behind));
-            state.write(batch)?;
+            state.write_batch(batch)?;
         }
     }
 
     /// Drops a replica no newer than `mark`, because its node now replicates elsewhere. Returns the position of any
     /// replica that remains.
-    pub(crate) fn let_go(&self, node: NodeId, mark: ReplicaVersion) -> Result<Option<ReplicaVersion>, Error> {
-        let is_old = |copy: &&ReplicaInfo| !copy.is_taken && copy.mark.age() <= mark.age();
-        let old = self.state().kept.copy(node).filter(is_old).map(|copy| copy.mark);
+    pub(crate) fn drop_replica(&self, node: NodeId, mark: ReplicaVersion) -> Result<Option<ReplicaVersion>, Error> {
+        let is_old = |copy: &&ReplicaInfo| !copy.is_taken && copy.version.start_order() <= mark.start_order();
+        let old = self.lock_state().replicas.replica_info(node).filter(is_old).map(|copy| copy.version);
         if let Some(old) = old {
-            self.thin(node, old, ROW_KEY_RANGE_START, ROW_KEY_RANGE_END)?;
+            self.delete_replica_rows_in_steps(node, old, ROW_KEY_RANGE_START, ROW_KEY_RANGE_END)?;
         }
-        let mut state = self.state();
-        state.let_go(node, mark)?;
-        Ok(state.kept.copy(node).map(|copy| copy.mark))
+        let mut state = self.lock_state();
+        state.drop_replica(node, mark)?;
+        Ok(state.replicas.replica_info(node).map(|copy| copy.version))
     }
 
     /// Records that a removed node's rows were adopted. Only the replica's position is kept.
     pub(crate) fn note_taken_over(&self, node: NodeId, copy: ReplicaInfo) -> Result<(), Error> {
-        self.state().note_taken_over(node, copy)?;
-        self.force()
+        self.lock_state().note_taken_over(node, copy)?;
+        self.sync_written_entries()
     }
 }
 
 impl OutboxState {
     /// Applies a replication batch from `node`. Returns the replica's current position and whether the batch was new.
-    fn keep(
+    fn apply_replication_batch(
         &mut self,
         node: NodeId,
         origin: OriginNode,
         part: ReplicationBatch,
     ) -> Result<(Option<ReplicaVersion>, bool), Error> {
-        let known = self.kept.copy(node).map(|copy| copy.mark);
-        if !part.mark.follows(known) {
+        let known = self.replicas.replica_info(node).map(|copy| copy.version);
+        if !part.mark.directly_follows(known) {
             return Ok((known, false));
         }
-        let copy = ReplicaInfo { mark: part.mark, alive: part.alive, rows: part.rows, origin, is_taken: false };
+        let copy = ReplicaInfo { version: part.mark, alive: part.alive, rows: part.rows, origin, is_taken: false };
         let has_rows = !part.changes.is_empty();
         let mut batch = KeyValueBatch::default();
-        batch.0.extend(part.changes.into_iter().map(|op| op.under(&copy_key(node))));
-        batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(failed)?);
+        batch.0.extend(part.changes.into_iter().map(|op| op.with_key_prefix(&copy_key(node))));
+        batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(storage_error)?);
         if has_rows {
             self.write_before_sync(batch)?;
         } else {
-            self.write(batch)?;
+            self.write_batch(batch)?;
         }
-        self.kept.copies.insert(node, copy);
+        self.replicas.by_node.insert(node, copy);
         Ok((Some(part.mark), true))
     }
 
-    fn let_go(&mut self, node: NodeId, mark: ReplicaVersion) -> Result<(), Error> {
-        if self.kept.copy(node).is_some_and(|copy| !copy.is_taken && copy.mark.age() <= mark.age()) {
+    fn drop_replica(&mut self, node: NodeId, mark: ReplicaVersion) -> Result<(), Error> {
+        if self
+            .replicas
+            .replica_info(node)
+            .is_some_and(|copy| !copy.is_taken && copy.version.start_order() <= mark.start_order())
+        {
             let mut batch = KeyValueBatch::default();
             batch.delete_range(copy_key(node), copy_key(node + 1));
-            self.write(batch)?;
-            self.kept.copies.remove(&node);
-            self.kept.undecided.remove(&node);
+            self.write_batch(batch)?;
+            self.replicas.by_node.remove(&node);
+            self.replicas.undecided.remove(&node);
         }
         Ok(())
     }
@@ -260,16 +274,16 @@ impl OutboxState {
         let copy = ReplicaInfo { is_taken: true, rows: 0, ..copy };
         let mut batch = KeyValueBatch::default();
         batch.delete_range(copied_key(node, ROW_KEY_RANGE_START), copy_key(node + 1));
-        batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(failed)?);
-        self.write(batch)?;
-        self.kept.copies.insert(node, copy);
-        self.kept.undecided.remove(&node);
+        batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(storage_error)?);
+        self.write_batch(batch)?;
+        self.replicas.by_node.insert(node, copy);
+        self.replicas.undecided.remove(&node);
         Ok(())
     }
 
     /// Iterates over a replica's rows from `from`, under their original keys.
     pub(crate) fn rows_of(&self, node: NodeId, from: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
-        let there = self.log.from(&copied_key(node, from)).map_while(move |(key, value)| {
+        let there = self.log.entries_from(&copied_key(node, from)).map_while(move |(key, value)| {
             let (of, there) = parse(key)?;
             (of == node).then_some((there, value))
         });

@@ -25,9 +25,9 @@ pub(crate) fn reader_name(sink: &str) -> String {
 
 impl OutboxState {
     /// The name and cursor of each sink.
-    fn sinks(&self) -> impl Iterator<Item = (&str, u64)> {
+    fn sink_cursors(&self) -> impl Iterator<Item = (&str, u64)> {
         let prefix = cursor_key(SINK_READER_PREFIX);
-        self.log.from(&prefix).map_while(move |(key, value)| {
+        self.log.entries_from(&prefix).map_while(move |(key, value)| {
             Some((std::str::from_utf8(key.strip_prefix(&prefix[..])?).ok()?, number_of(value)))
         })
     }
@@ -39,29 +39,30 @@ impl OutboxState {
 
     /// Returns a sink's cursor. A new sink starts at the first row that is not in a CSV file yet.
     pub(crate) fn open_sink(&mut self, sink: &str) -> Result<u64, Error> {
-        let stored = self.sinks().find(|(name, _)| *name == sink).map(|(_, cursor)| cursor);
-        let cursor = stored.unwrap_or_else(|| self.passed_by_files());
-        self.pass(&reader_name(sink), cursor, KeyValueBatch::default())?;
+        let stored = self.sink_cursors().find(|(name, _)| *name == sink).map(|(_, cursor)| cursor);
+        let cursor = stored.unwrap_or_else(|| self.first_unexported_file_row());
+        self.store_reader_cursor(&reader_name(sink), cursor, KeyValueBatch::default())?;
         Ok(cursor)
     }
 
     /// Stores that a sink has the rows below `next`.
-    pub(crate) fn pass_sink(&mut self, sink: &str, next: u64) -> Result<(), Error> {
-        let before = self.first_replicated(self.passed_by_files());
-        self.pass(&reader_name(sink), next, KeyValueBatch::default())?;
-        self.release_since(before)
+    pub(crate) fn store_sink_cursor(&mut self, sink: &str, next: u64) -> Result<(), Error> {
+        let before = self.first_row_needed_in_replica(self.first_unexported_file_row());
+        self.store_reader_cursor(&reader_name(sink), next, KeyValueBatch::default())?;
+        self.release_replica_rows_since(before)
     }
 
     /// Deletes the cursors of the sinks that `is_removed` selects.
     pub(crate) fn remove_sinks(&mut self, is_removed: impl Fn(&str) -> bool) -> Result<(), Error> {
-        let (before, mut batch) = (self.first_replicated(self.passed_by_files()), KeyValueBatch::default());
-        for (sink, cursor) in self.sinks().filter(|(sink, _)| is_removed(sink)) {
-            let undelivered = self.log.next_row().saturating_sub(cursor);
+        let before = self.first_row_needed_in_replica(self.first_unexported_file_row());
+        let mut batch = KeyValueBatch::default();
+        for (sink, cursor) in self.sink_cursors().filter(|(sink, _)| is_removed(sink)) {
+            let undelivered = self.log.next_row_number().saturating_sub(cursor);
             tracing::warn!(sink, undelivered, "cdr: a sink is no longer configured; deleting its cursor");
             batch.delete(cursor_key(&reader_name(sink)));
         }
-        self.write(batch)?;
-        self.release_since(before)
+        self.write_batch(batch)?;
+        self.release_replica_rows_since(before)
     }
 
     /// The first row whose events are not replicated yet; `None` while no events are recorded.
@@ -71,32 +72,34 @@ impl OutboxState {
 
     /// Stores or deletes the [`OutboxState::event_cursor`].
     pub(crate) fn set_event_cursor(&mut self, cursor: Option<u64>) -> Result<(), Error> {
-        let (before, mut batch) = (self.first_replicated(self.passed_by_files()), KeyValueBatch::default());
+        let before = self.first_row_needed_in_replica(self.first_unexported_file_row());
+        let mut batch = KeyValueBatch::default();
         if let Some(next) = cursor {
-            self.pass(EVENTS_READER_NAME, next, batch)?;
+            self.store_reader_cursor(EVENTS_READER_NAME, next, batch)?;
         } else {
             batch.delete(cursor_key(EVENTS_READER_NAME));
-            self.write(batch)?;
+            self.write_batch(batch)?;
         }
-        self.release_since(before)
+        self.release_replica_rows_since(before)
     }
 
     /// The first finished row that belongs in the replica when the CSV export's cursor is at `exported`.
-    pub(crate) fn first_replicated(&self, exported: u64) -> u64 {
+    pub(crate) fn first_row_needed_in_replica(&self, exported: u64) -> u64 {
         let others = [self.event_cursor(), self.ledger_cursor(), self.log.first_unmirrored()].into_iter().flatten();
-        let slowest = self.sinks().map(|(_, cursor)| cursor).chain(others).fold(exported, u64::min);
+        let slowest = self.sink_cursors().map(|(_, cursor)| cursor).chain(others).fold(exported, u64::min);
         slowest.max(exported.saturating_sub(self.sink_backlog_limit))
     }
 
     /// The change that tells the replica which of its rows are exported, if any are.
     pub(crate) fn exported_mark(&self, exported: u64) -> Option<KeyValueOp> {
-        let holds_exported = self.first_replicated(exported) < exported;
+        let holds_exported = self.first_row_needed_in_replica(exported) < exported;
         holds_exported.then(|| KeyValueOp::Put(REPLICA_EXPORT_CURSOR_KEY.to_vec(), exported.to_be_bytes().to_vec()))
     }
 
     /// The changes that update the replica when the CSV export's cursor moves to `exported`.
-    pub(crate) fn release(&self, exported: u64) -> KeyValueBatch {
-        let (first, mut batch) = (self.first_replicated(exported), KeyValueBatch::default());
+    pub(crate) fn replica_changes_for_export(&self, exported: u64) -> KeyValueBatch {
+        let first = self.first_row_needed_in_replica(exported);
+        let mut batch = KeyValueBatch::default();
         batch.delete_range(row_key(0), row_key(first));
         self.forget_files(first, &mut batch);
         batch.0.extend(self.exported_mark(exported));
@@ -104,23 +107,33 @@ impl OutboxState {
     }
 
     /// Removes rows from the replica if it no longer has to start at row `before`.
-    pub(super) fn release_since(&mut self, before: u64) -> Result<(), Error> {
-        let exported = self.passed_by_files();
-        if self.first_replicated(exported) > before { self.write(self.release(exported)) } else { Ok(()) }
+    pub(super) fn release_replica_rows_since(&mut self, before: u64) -> Result<(), Error> {
+        let exported = self.first_unexported_file_row();
+        if self.first_row_needed_in_replica(exported) > before {
+            self.write_batch(self.replica_changes_for_export(exported))
+        } else {
+            Ok(())
+        }
     }
 
     /// The number of rows that a sink or the ledger still needs, and that are not in a replica.
     pub(crate) fn unreplicated_backlog(&self) -> u64 {
-        let Some(slowest) = self.sinks().map(|(_, cursor)| cursor).chain(self.ledger_cursor()).min() else { return 0 };
-        if !self.lag.is_following() {
-            return self.log.next_row().saturating_sub(slowest);
+        let Some(slowest) = self.sink_cursors().map(|(_, cursor)| cursor).chain(self.ledger_cursor()).min() else {
+            return 0;
+        };
+        if !self.backlog.is_replica_following() {
+            return self.log.next_row_number().saturating_sub(slowest);
         }
-        self.beyond_replica(slowest)
+        self.count_rows_beyond_replica(slowest)
     }
 
     /// The number of rows from `cursor` on that exist only on this node's disk, because they exceed the limit of the
     /// replica. Zero on a node without peers.
-    pub(crate) fn beyond_replica(&self, cursor: u64) -> u64 {
-        if self.lag.has_others() { self.first_replicated(self.passed_by_files()).saturating_sub(cursor) } else { 0 }
+    pub(crate) fn count_rows_beyond_replica(&self, cursor: u64) -> u64 {
+        if self.backlog.expects_replica() {
+            self.first_row_needed_in_replica(self.first_unexported_file_row()).saturating_sub(cursor)
+        } else {
+            0
+        }
     }
 }

@@ -15,10 +15,11 @@ impl Handle {
     /// it is unanswered and the call has an open row of a later attempt.
     ///
     /// # Errors
-    /// As [`Handle::put`].
+    /// As [`Handle::store_cdr`].
     pub fn put_teardown(&self, call: CallId, teardown: Vec<u8>, row: Option<&CdrRow>) -> Result<(), Error> {
-        let (key, mut batch, mut state) =
-            (call_key(CALL_TEARDOWN_KEY_PREFIX, call), KeyValueBatch::default(), self.outbox.state());
+        let key = call_key(CALL_TEARDOWN_KEY_PREFIX, call);
+        let mut batch = KeyValueBatch::default();
+        let mut state = self.outbox.lock_state();
         if state.log.get(&key) != Some(&teardown[..]) {
             batch.put(key, teardown);
         }
@@ -30,9 +31,9 @@ impl Handle {
                     .get(&(call, FINAL_ROW_SENTINEL))
                     .is_none_or(|open| !open.is_answered && open.attempt <= row.attempt)
         });
-        let Some(row) = row else { return state.write(batch) };
+        let Some(row) = row else { return state.write_batch(batch) };
         drop(state);
-        self.outbox.put_open_with(batch, row)?;
+        self.outbox.put_open_row_with(batch, row)?;
         if row.answered.is_some() {
             self.outbox.writer.wait_briefly_for_write();
         }
@@ -42,7 +43,7 @@ impl Handle {
     /// Returns the teardowns that earlier processes have left, once. They stay on disk until [`Self::delete_teardown`].
     #[must_use]
     pub fn take_teardowns(&self) -> Vec<Vec<u8>> {
-        std::mem::take(&mut self.outbox.state().left_teardowns)
+        std::mem::take(&mut self.outbox.lock_state().left_teardowns)
     }
 
     /// Deletes such a teardown, unless this process has taken the call over and replaced it.
@@ -50,21 +51,22 @@ impl Handle {
     /// # Errors
     /// [`Error::Storage`].
     pub fn delete_teardown(&self, call: CallId) -> Result<(), Error> {
-        let (mut state, mut batch) = (self.outbox.state(), KeyValueBatch::default());
+        let mut state = self.outbox.lock_state();
+        let mut batch = KeyValueBatch::default();
         if !state.is_open(call) {
             state.delete_teardown(&mut batch, call);
         }
-        state.write(batch)
+        state.write_batch(batch)
     }
 }
 
 impl Outbox {
     /// Lists the teardowns of earlier processes, before this one adds any.
     pub(super) fn find_teardowns(&self) {
-        let mut state = self.state();
+        let mut state = self.lock_state();
         let stored = state
             .log
-            .from(&[CALL_TEARDOWN_KEY_PREFIX])
+            .entries_from(&[CALL_TEARDOWN_KEY_PREFIX])
             .take_while(|(key, _)| key.starts_with(&[CALL_TEARDOWN_KEY_PREFIX]));
         state.left_teardowns = stored.map(|(_, teardown)| teardown.to_vec()).collect();
     }

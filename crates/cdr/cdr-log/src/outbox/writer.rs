@@ -64,7 +64,7 @@ impl OutboxState {
             return;
         }
         while let Some(write) = self.log.pending_write() {
-            self.log.finish_write(&write, write.write());
+            self.log.finish_write(&write, write.write_entries());
         }
     }
 }
@@ -80,16 +80,16 @@ pub(crate) struct SegmentWriter {
 
 impl SegmentWriter {
     /// Starts the thread, unless the disk is simulated.
-    pub(super) fn start(state: Arc<Mutex<OutboxState>>, disk: &SegmentDir) -> io::Result<Arc<Self>> {
+    pub(super) fn start_thread(state: Arc<Mutex<OutboxState>>, disk: &SegmentDir) -> io::Result<Arc<Self>> {
         let writer = Arc::new(Self { state, writing: Mutex::default(), has_written: Condvar::new() });
-        if disk.blocks() {
+        if disk.may_block() {
             let own = Arc::clone(&writer);
-            std::thread::Builder::new().name("cdr-log".into()).spawn(move || own.run())?;
+            std::thread::Builder::new().name("cdr-log".into()).spawn(move || own.run_until_stopped())?;
         }
         Ok(writer)
     }
 
-    fn run(&self) {
+    fn run_until_stopped(&self) {
         while self.wait_for_entries() {
             self.write_pending();
         }
@@ -116,12 +116,12 @@ impl SegmentWriter {
         let _in_order = self.writing.lock();
         let mut state = self.state.lock();
         let wanted = state.log.next_entry();
-        while state.log.written() < wanted
+        while state.log.first_unwritten_entry() < wanted
             && let Some(write) = state.log.pending_write()
         {
             let (result, took) = MutexGuard::unlocked(&mut state, || {
                 let began = Instant::now();
-                let result = write.write();
+                let result = write.write_entries();
                 (result, began.elapsed())
             });
             state.log.finish_write(&write, result);
@@ -141,21 +141,21 @@ impl SegmentWriter {
         let deadline = Instant::now() + MAX_WRITE_WAIT;
         state.writer.is_awaited = true;
         state.writer.wake.notify_one();
-        while state.log.written() < wanted && !state.log.is_behind() {
+        while state.log.first_unwritten_entry() < wanted && !state.log.is_behind() {
             if self.has_written.wait_until(&mut state, deadline).timed_out() {
-                state.writer.is_slow |= state.log.written() < wanted;
+                state.writer.is_slow |= state.log.first_unwritten_entry() < wanted;
                 return;
             }
         }
     }
 
     /// Prevents writes until the guard is dropped, so that the active segment can be replaced.
-    pub(crate) fn pause(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn pause_writes(&self) -> MutexGuard<'_, ()> {
         self.writing.lock()
     }
 
     /// Writes the last entries, and ends the thread. A simulated node's outbox is dropped when the node is killed.
-    pub(super) fn stop(&self) {
+    pub(super) fn stop_thread(&self) {
         let mut state = self.state.lock();
         if state.writer.memory.is_some() {
             return;

@@ -40,7 +40,7 @@ fn step() -> impl Strategy<Value = TestAction> {
         3 => Just(TestAction::Export),
         3 => Just(TestAction::Settle),
         2 => (0..20_usize).prop_map(TestAction::Read),
-        2 => (0..3_000_usize).prop_map(|room| TestAction::Room(Some(room))),
+        2 => (0..3_000_usize).prop_map(|space_bytes| TestAction::Room(Some(space_bytes))),
         3 => Just(TestAction::Room(None)),
         1 => Just(TestAction::Refuse(true)),
         2 => Just(TestAction::Refuse(false)),
@@ -78,11 +78,13 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+        let dir = tempfile::tempdir().expect("a folder");
+        let memory = MemoryFolder::default();
         let outbox = Self::open(dir.path(), &memory);
-        outbox.state().pass(OTHER_READER, 0, KeyValueBatch::default()).expect("kept");
-        outbox.force().expect("synced");
-        let (next, reader) = (0, ReaderCursor::at(0));
+        outbox.lock_state().store_reader_cursor(OTHER_READER, 0, KeyValueBatch::default()).expect("kept");
+        outbox.sync_written_entries().expect("synced");
+        let next = 0;
+        let reader = ReaderCursor::starting_at(0);
         let (up, now, stored, due, read) = Default::default();
         Self { dir, memory, outbox, next, up, now, stored, due, reader, read }
     }
@@ -96,61 +98,62 @@ impl World {
     fn take(&mut self, step: TestAction) {
         match step {
             // A call whose CDR cannot be stored is not started.
-            TestAction::Begin | TestAction::Fail if !self.outbox.stores() => {}
+            TestAction::Begin | TestAction::Fail if !self.outbox.can_store_new_call() => {}
             TestAction::Begin => {
                 self.next += 1;
                 self.begin(self.next, 1);
             }
             TestAction::Fail => {
                 self.next += 1;
-                self.outbox.put_closed(&failed_attempt(self.next, 1)).expect("kept");
+                self.outbox.put_closed_row(&failed_attempt(self.next, 1)).expect("kept");
                 self.begin(self.next, 2);
             }
             TestAction::End(which) => {
                 let Some(call) = self.up.keys().nth(which % self.up.len().max(1)).copied() else { return };
                 let attempt = self.up.remove(&call).expect("it is up");
-                self.outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(call, attempt) }).expect("kept");
+                self.outbox.put_closed_row(&CdrRow { reason: "bye".into(), ..row(call, attempt) }).expect("kept");
                 self.now.insert(call, Stage::Ended);
             }
             TestAction::Sync => self.sync(),
             // The disk may refuse it.
-            TestAction::Export => drop(self.outbox.export(ExportThrottle::unthrottled())),
-            TestAction::Settle => self.outbox.settle(&mut ExportThrottle::unthrottled()),
+            TestAction::Export => drop(self.outbox.export_finished_rows(ExportThrottle::unthrottled())),
+            TestAction::Settle => self.outbox.remove_obsolete_segments(&mut ExportThrottle::unthrottled()),
             TestAction::Read(rows) => self.read(rows),
-            TestAction::Room(room) => self.memory.set_room(room),
+            TestAction::Room(space_bytes) => self.memory.set_free_bytes(space_bytes),
             TestAction::Refuse(refuses) => self.memory.refuse_syncs(refuses),
             TestAction::Stall(is_stalled) => self.memory.set_stalled(is_stalled),
             TestAction::Kill => {
                 let is_whole = {
-                    let state = self.outbox.state();
+                    let state = self.outbox.lock_state();
                     !state.log.is_behind() && !state.log.has_pending_write()
                 };
                 self.restart(is_whole);
             }
             TestAction::Die(thousandths, has_zeros) => {
-                self.memory.tear(thousandths, has_zeros);
+                self.memory.tear_unsynced_writes(thousandths, has_zeros);
                 self.restart(false);
             }
         }
     }
 
     fn begin(&mut self, call: u64, attempt: u32) {
-        self.outbox.put_open(&row(call, attempt)).expect("kept");
+        self.outbox.put_open_row(&row(call, attempt)).expect("kept");
         self.up.insert(call, attempt);
         self.now.insert(call, Stage::Begun);
     }
 
     fn sync(&mut self) {
-        if self.outbox.force().is_ok() {
+        if self.outbox.sync_written_entries().is_ok() {
             self.stored.clone_from(&self.now);
         }
     }
 
     /// A consumer that stores rows elsewhere ends up with the last version of each.
     fn read(&mut self, rows: usize) {
-        let Ok(bound) = self.outbox.visible(true) else { return };
-        let (mut count, read) = (0, &mut self.read);
-        let done = self.outbox.read(&mut self.reader, bound, |logged| {
+        let Ok(bound) = self.outbox.first_invisible_row(true) else { return };
+        let mut count = 0;
+        let read = &mut self.read;
+        let done = self.outbox.read_finished_rows(&mut self.reader, bound, |logged| {
             let row = &logged.decode().expect("a row").row;
             if count < rows {
                 read.insert(format!("{}-{} {}", row.call, row.attempt, row.reason), row.duration_ms);
@@ -159,28 +162,32 @@ impl World {
             count <= rows
         });
         done.expect("reads");
-        self.outbox.state().pass(OTHER_READER, self.reader.next(), KeyValueBatch::default()).expect("kept");
+        self.outbox
+            .lock_state()
+            .store_reader_cursor(OTHER_READER, self.reader.next_row_number(), KeyValueBatch::default())
+            .expect("kept");
     }
 
     /// Another process opens what is left, on a disk that takes everything again.
     fn restart(&mut self, is_whole: bool) {
-        self.memory.set_room(None);
+        self.memory.set_free_bytes(None);
         self.memory.refuse_syncs(false);
         let kept = if is_whole { &self.now } else { &self.stored };
         self.due.extend(kept.iter().map(|(call, stage)| (*call, *stage)));
         (self.up, self.now, self.stored) = Default::default();
         self.outbox = Self::open(self.dir.path(), &self.memory);
-        self.reader = ReaderCursor::at(self.outbox.state().log.cursor(OTHER_READER));
+        self.reader = ReaderCursor::starting_at(self.outbox.lock_state().log.reader_cursor(OTHER_READER));
     }
 
     fn finish(mut self) -> Result<(), TestCaseError> {
-        self.memory.set_room(None);
+        self.memory.set_free_bytes(None);
         self.memory.refuse_syncs(false);
         self.sync();
         self.restart(true);
-        self.outbox.export(ExportThrottle::unthrottled()).expect("exports");
+        self.outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
         self.read(usize::MAX - 1);
-        let (rows, mut finals) = (all(self.dir.path()), BTreeMap::new());
+        let rows = all(self.dir.path());
+        let mut finals = BTreeMap::new();
         let ids: std::collections::BTreeSet<_> = rows.iter().map(|row| &row["id"]).collect();
         prop_assert_eq!(ids.len(), rows.len(), "a row is there twice");
         for row in &rows {
@@ -201,7 +208,7 @@ impl World {
             prop_assert!(reason.is_some(), "{} is lost", name);
             prop_assert!(stage == Stage::Begun || reason == Some(&"bye"), "{} had ended: {:?}", name, reason);
         }
-        prop_assert_eq!(self.outbox.pending(), 0);
+        prop_assert_eq!(self.outbox.unexported_row_count(), 0);
         Ok(())
     }
 }

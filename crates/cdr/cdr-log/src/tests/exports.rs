@@ -10,9 +10,12 @@ use std::sync::Arc;
 /// A call between two trunks that are named like their accounts. It sells for 0.06, and costs 0.002 if a carrier takes it.
 fn leg(call: u64, from: &str, to: &str, payer: &str) -> CdrRow {
     let row = priced(call);
-    let deal = row.deal.as_deref().expect("prices");
-    let deal =
-        LegRating { payer: payer.into(), bought: deal.bought.filter(|_| to.starts_with("carrier")), ..deal.clone() };
+    let rating = row.deal.as_deref().expect("prices");
+    let rating = LegRating {
+        payer: payer.into(),
+        bought: if to.starts_with("carrier") { rating.bought } else { None },
+        ..rating.clone()
+    };
     let [from, to] = [from, to].map(Arc::<str>::from);
     CdrRow {
         ingress_trunk: from.clone(),
@@ -20,7 +23,7 @@ fn leg(call: u64, from: &str, to: &str, payer: &str) -> CdrRow {
         egress_trunk: to.clone(),
         egress_account: to,
         called_out: "7788447700900123".into(),
-        deal: Some(Arc::new(deal)),
+        deal: Some(Arc::new(rating)),
         ..row
     }
 }
@@ -28,8 +31,8 @@ fn leg(call: u64, from: &str, to: &str, payer: &str) -> CdrRow {
 /// A call from hotel that shop and then `payer` forward. hotel pays 0.50 for it, and shop 0.20.
 fn forwarded_twice(call: u64, payer: &str) -> CdrRow {
     let mut row = CdrRow { called_out: "+447700900123".into(), ..leg(call, "hotel", "carrier-a", payer) };
-    let deal = Arc::make_mut(row.deal.as_mut().expect("prices"));
-    let sold = deal.sold.expect("a price");
+    let rating = Arc::make_mut(row.deal.as_mut().expect("prices"));
+    let sold = rating.sold.expect("a price");
     let charge = |role, account: &str, number: &str, rate: &str| Charge {
         role,
         account: account.into(),
@@ -37,7 +40,7 @@ fn forwarded_twice(call: u64, payer: &str) -> CdrRow {
         deck: "retail".into(),
         tariff: Tariff { rate: rate.parse().expect("a decimal"), ..sold },
     };
-    deal.other_charges = [
+    rating.other_charges = [
         charge(ChargeRole::Caller, "hotel", "+441632960001", "0.5"),
         charge(ChargeRole::Forwarder, "shop", "+441632960002", "0.2"),
     ]
@@ -56,11 +59,12 @@ fn export_of(rows: &[CdrRow], filter: &read::Filter) -> Vec<read::RowByColumnNam
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for row in rows {
-        outbox.put_closed(row).expect("kept");
+        outbox.put_closed_row(row).expect("kept");
     }
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
-    let rows = read::rows(&dir.path().join("cdr"), &read::Filter { limit: 10, ..filter.clone() }).expect("readable");
-    rows.into_iter().filter_map(|row| export::row(filter, row)).collect()
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
+    let rows = read::read_newest_rows(&dir.path().join("cdr"), &read::Filter { limit: 10, ..filter.clone() })
+        .expect("readable");
+    rows.into_iter().filter_map(|row| export::export_row(filter, row)).collect()
 }
 
 fn column<'r>(rows: &'r [read::RowByColumnName], name: &str) -> Vec<&'r str> {
@@ -78,7 +82,7 @@ fn a_payer_export_reveals_no_costs_or_carriers() {
     let filter = read::Filter { payer: Some("shop".into()), ..read::Filter::default() };
     let rows = exported(&filter);
     assert_eq!(column(&rows, "sell_amount"), ["0.060000"; 2]);
-    let text = format!("{rows:?} {:?}", export::columns(&filter));
+    let text = format!("{rows:?} {:?}", export::export_columns(&filter));
     for secret in ["carrier", "buy_", "profit", "exchange", "egress", "7788"] {
         assert!(!text.contains(secret), "{secret} in {text}");
     }
@@ -87,8 +91,8 @@ fn a_payer_export_reveals_no_costs_or_carriers() {
 #[test]
 fn a_payer_export_has_no_destination_name_from_the_buy_deck() {
     let mut unnamed = leg(2, "shop", "carrier-a", "shop");
-    let deal = Arc::make_mut(unnamed.deal.as_mut().expect("prices"));
-    deal.sold.as_mut().expect("a price").destination = schema::DestinationName::NONE;
+    let rating = Arc::make_mut(unnamed.deal.as_mut().expect("prices"));
+    rating.sold.as_mut().expect("a price").destination = schema::DestinationName::NONE;
     let rows = [leg(1, "shop", "carrier-a", "shop"), unnamed];
     let of_payer = export_of(&rows, &read::Filter { payer: Some("shop".into()), ..read::Filter::default() });
     assert_eq!(column(&of_payer, "destination"), ["UK, mobile", ""]);
@@ -109,7 +113,7 @@ fn trunk_and_carrier_exports_hold_no_costs_of_other_carriers() {
 fn rows_from_a_node_that_ignores_the_payer_filter_are_dropped() {
     let filter = read::Filter { payer: Some("hotel".into()), ..read::Filter::default() };
     let unfiltered = exported(&read::Filter::default());
-    assert_eq!(unfiltered.into_iter().filter_map(|row| export::row(&filter, row)).count(), 1);
+    assert_eq!(unfiltered.into_iter().filter_map(|row| export::export_row(&filter, row)).count(), 1);
 }
 
 #[test]
@@ -118,7 +122,8 @@ fn each_account_of_a_forwarded_call_exports_its_own_charges_only() {
     for (account, amounts) in
         [("hotel", &["0.500000", "0.560000"][..]), ("shop", &["0.200000"; 2]), ("garage", &["0.060000"])]
     {
-        let (name, all) = (Some(account.to_owned()), read::Filter::default());
+        let name = Some(account.to_owned());
+        let all = read::Filter::default();
         for filter in [read::Filter { payer: name.clone(), ..all.clone() }, read::Filter { account: name, ..all }] {
             let rows = export_of(&rows, &filter);
             assert_eq!(column(&rows, "sell_amount"), amounts, "{filter:?}");
@@ -147,9 +152,9 @@ fn other_charges_are_stored_behind_all_that_an_older_release_reads() {
     let row = forwarded_twice(1, "garage");
     let mut older = row.clone();
     Arc::make_mut(older.deal.as_mut().expect("prices")).other_charges = Box::default();
-    let [bytes, known] = [&row, &older].map(|row| FinishedRow::bytes(row, None).expect("encodes"));
+    let [bytes, known] = [&row, &older].map(|row| FinishedRow::encode_unposted(row, None).expect("encodes"));
     assert!(bytes.starts_with(&known));
-    assert_eq!(FinishedRow::read(&bytes).expect("decodes").row, row);
+    assert_eq!(FinishedRow::decode(&bytes).expect("decodes").row, row);
 }
 
 #[test]
@@ -179,7 +184,7 @@ fn customer_sees_only_its_own_side_of_a_call_that_is_not_charged_to_it() {
     assert!(seen("forwarder", "true").is_some_and(|values| !values.contains("signature")));
     let [payer, carrier] = ["forwarder", "callee"].map(|account| Some(account.into()));
     for filter in [read::Filter { payer, ..Default::default() }, read::Filter { carrier, ..Default::default() }] {
-        assert!(!export::columns(&filter).contains(&"identity"));
+        assert!(!export::export_columns(&filter).contains(&"identity"));
     }
     assert_eq!((seen("acme", "false"), seen("rival", "true")), (None, None));
 }

@@ -36,24 +36,25 @@ pub(super) fn options() -> SinkFeedOptions {
 
 #[test]
 fn a_sink_resumes_after_an_outage_and_a_restart_and_rejected_rows_are_set_aside() {
-    let (dir, sink) = (tempfile::tempdir().expect("a folder"), Collector::default());
+    let dir = tempfile::tempdir().expect("a folder");
+    let sink = Collector::default();
     let open = || {
         let outbox = Arc::new(Outbox::open(super::options(dir.path())).expect("opens"));
         (SinkFeeder::open(Arc::clone(&outbox), options(), Box::new(sink.clone())).expect("opens"), outbox)
     };
     let (mut feeder, outbox) = open();
-    (0..24).for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
-    outbox.put_closed(&CdrRow { ingress_trunk: "".into(), ..row(24, 1) }).expect("kept");
-    assert_eq!(feeder.deliver(), Ok(true));
+    (0..24).for_each(|call| outbox.put_closed_row(&row(call, 1)).expect("kept"));
+    outbox.put_closed_row(&CdrRow { ingress_trunk: "".into(), ..row(24, 1) }).expect("kept");
+    assert_eq!(feeder.deliver_batch(), Ok(true));
     sink.is_down.store(true, Ordering::Relaxed);
-    assert_eq!(feeder.deliver(), Err("down".to_owned()));
-    assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 25);
-    outbox.settle(&mut ExportThrottle::unthrottled());
+    assert_eq!(feeder.deliver_batch(), Err("down".to_owned()));
+    assert_eq!(outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), 25);
+    outbox.remove_obsolete_segments(&mut ExportThrottle::unthrottled());
     drop((feeder, outbox));
 
     sink.is_down.store(false, Ordering::Relaxed);
     let (mut feeder, _outbox) = open();
-    assert_eq!((feeder.deliver(), feeder.deliver()), (Ok(true), Ok(false)));
+    assert_eq!((feeder.deliver_batch(), feeder.deliver_batch()), (Ok(true), Ok(false)));
     let id = |call| format!("{}-1", row(call, 1).call);
     assert_eq!(sink.ids(), (0..24).map(id).collect::<Vec<_>>());
     let rejected = std::fs::read(dir.path().join("cdr-rejected/db.jsonl")).expect("written");
@@ -63,11 +64,12 @@ fn a_sink_resumes_after_an_outage_and_a_restart_and_rejected_rows_are_set_aside(
 
 #[tokio::test]
 async fn a_stopping_feed_delivers_its_last_rows() {
-    let (dir, sink) = (tempfile::tempdir().expect("a folder"), Collector::default());
+    let dir = tempfile::tempdir().expect("a folder");
+    let sink = Collector::default();
     let records = Handle::open(super::options(dir.path())).expect("opens");
-    let (feed, _) = records.feed(options(), Box::new(sink.clone())).expect("opens");
+    let (feed, _) = records.sink_feed_service(options(), Box::new(sink.clone())).expect("opens");
     let feed = supervise::Tree::default().start(vec![feed]).await;
-    records.put(&CdrOperation::Close(Box::new(row(1, 1)))).expect("kept");
+    records.store_cdr(&CdrOperation::Close(Box::new(row(1, 1)))).expect("kept");
     feed.stop().await;
     assert_eq!(sink.ids().len(), 1);
 }

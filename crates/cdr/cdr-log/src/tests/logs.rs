@@ -64,7 +64,7 @@ fn change(model: &mut Model, op: &KeyValueOp) {
 
 /// The entries from a key on, except the outbox's internal ones.
 fn from(log: &Log, key: &[u8]) -> Model {
-    let there = log.from(key).filter(|(key, _)| KEY_PREFIXES.contains(&key[0]));
+    let there = log.entries_from(key).filter(|(key, _)| KEY_PREFIXES.contains(&key[0]));
     there.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
@@ -82,26 +82,26 @@ proptest! {
             match step {
                 TestAction::Write(ops) => {
                     ops.iter().for_each(|op| change(&mut model, op));
-                    outbox.state().write(KeyValueBatch(ops)).expect("kept");
+                    outbox.lock_state().write_batch(KeyValueBatch(ops)).expect("kept");
                 }
                 TestAction::Settle => {
-                    outbox.settle(&mut ExportThrottle::unthrottled());
+                    outbox.remove_obsolete_segments(&mut ExportThrottle::unthrottled());
                     memory.lose_unsynced();
                 }
                 TestAction::Fail => {
-                    memory.set_room(Some(7));
-                    outbox.state().write(KeyValueBatch(vec![KeyValueOp::Delete(b"z".to_vec())])).expect("kept");
+                    memory.set_free_bytes(Some(7));
+                    outbox.lock_state().write_batch(KeyValueBatch(vec![KeyValueOp::Delete(b"z".to_vec())])).expect("kept");
                     model.remove(&b"z"[..]);
-                    memory.set_room(None);
+                    memory.set_free_bytes(None);
                 }
                 TestAction::Reopen => {
                     // A process that dies before that loses what no disk has.
-                    outbox.force().expect("synced");
+                    outbox.sync_written_entries().expect("synced");
                     drop(outbox);
                     outbox = in_memory(dir.path(), &memory);
                 }
             }
-            let state = outbox.state();
+            let state = outbox.lock_state();
             for kind in KEY_PREFIXES {
                 let there = from(&state.log, &[*kind]);
                 let expected: Model = model.range(vec![*kind]..).map(|(key, value)| (key.clone(), value.clone())).collect();
@@ -118,7 +118,8 @@ proptest! {
 /// Whatever a machine that died has left of the last entry, and whatever is damaged.
 #[test]
 fn a_segment_is_read_up_to_the_first_entry_that_is_not_whole() {
-    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
     let outbox = in_memory(dir.path(), &memory);
     let mut expected = vec![Model::new()];
     for number in 0..5 {
@@ -126,23 +127,25 @@ fn a_segment_is_read_up_to_the_first_entry_that_is_not_whole() {
         batch.put([b'o', number], vec![number; usize::from(number) * 40]);
         batch.delete([b'o', number - number.min(1)]);
         batch.put([b'o', 9], [number]);
-        outbox.state().write(batch).expect("kept");
-        expected.push(from(&outbox.state().log, b"a"));
+        outbox.lock_state().write_batch(batch).expect("kept");
+        expected.push(from(&outbox.lock_state().log, b"a"));
     }
-    let bytes = SegmentDir::Memory(memory).read(1, 0, u64::MAX).expect("there");
-    let (mut entries, mut ends) = (EntryIter::new(&bytes[SEGMENT_HEADER.len()..]), vec![SEGMENT_HEADER.len()]);
+    let bytes = SegmentDir::Memory(memory).read_segment(1, 0, u64::MAX).expect("there");
+    let mut entries = EntryIter::new(&bytes[SEGMENT_HEADER.len()..]);
+    let mut ends = vec![SEGMENT_HEADER.len()];
     while entries.next().is_some() {
-        ends.push(SEGMENT_HEADER.len() + entries.at());
+        ends.push(SEGMENT_HEADER.len() + entries.offset());
     }
     assert_eq!(ends.last(), Some(&bytes.len()));
     let whole = |at: usize| ends.iter().filter(|end| **end <= at).count().saturating_sub(1);
     for cut in 0..bytes.len() {
-        let (mut zeroed, mut flipped) = (bytes.clone(), bytes.clone());
+        let mut zeroed = bytes.clone();
+        let mut flipped = bytes.clone();
         zeroed[cut..].fill(0);
         flipped[cut] ^= 0x10;
         for damaged in [&bytes[..cut], &zeroed, &flipped] {
             let folder = SegmentDir::Memory(MemoryFolder::default());
-            folder.create(1, 0).expect("memory").write(damaged).expect("memory");
+            folder.create_segment(1, 0).expect("memory").append_bytes(damaged).expect("memory");
             let Ok(log) = Log::open(&folder, Arc::default()) else {
                 assert_eq!(cut, SEGMENT_HEADER.len() - 1, "a later version of the format");
                 continue;
@@ -163,28 +166,28 @@ fn nothing_is_appended_after_a_failed_write() {
     let put = |key: &str, value: &str| {
         let mut batch = KeyValueBatch::default();
         batch.put(key, value);
-        outbox.state().write(batch).expect("kept");
+        outbox.lock_state().write_batch(batch).expect("kept");
     };
     put("o1", "open");
-    outbox.force().expect("synced");
+    outbox.sync_written_entries().expect("synced");
     let heal = outbox.break_disk();
     let mut batch = KeyValueBatch::default();
     batch.delete("o1");
     batch.put("t1", "closed");
-    outbox.state().write(batch).expect("kept");
+    outbox.lock_state().write_batch(batch).expect("kept");
     put("o2", "later");
     outbox.writer.write_pending();
-    assert!(!outbox.stores() && outbox.force().is_err());
+    assert!(!outbox.can_store_new_call() && outbox.sync_written_entries().is_err());
     heal();
     // As another process finds it now.
     let folder = SegmentDir::open(dir.path().join("outbox/log")).expect("there");
     let found = from(&Log::open(&folder, Arc::default()).expect("reads"), b"a");
     assert_eq!(found, Model::from([(b"o1".to_vec(), b"open".to_vec())]));
-    outbox.force().expect("synced");
-    assert!(outbox.stores());
+    outbox.sync_written_entries().expect("synced");
+    assert!(outbox.can_store_new_call());
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
-    let there = ["o1", "t1", "o2"].map(|key| outbox.state().log.get(key.as_bytes()).map(<[u8]>::to_vec));
+    let there = ["o1", "t1", "o2"].map(|key| outbox.lock_state().log.get(key.as_bytes()).map(<[u8]>::to_vec));
     assert_eq!(there, [None, Some(b"closed".to_vec()), Some(b"later".to_vec())]);
 }
 
@@ -195,9 +198,9 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for call in 0..ROWS {
-        outbox.put_closed(&row(call, 1)).expect("kept");
+        outbox.put_closed_row(&row(call, 1)).expect("kept");
         if call % 100 == 99 {
-            outbox.settle(&mut ExportThrottle::unthrottled());
+            outbox.remove_obsolete_segments(&mut ExportThrottle::unthrottled());
         }
     }
     let segments = || std::fs::read_dir(dir.path().join("outbox/log")).expect("there").count();
@@ -205,20 +208,25 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
             for _ in 0..100 {
-                let (mut reader, mut rows) = (ReaderCursor::at(outbox.state().passed_by_files()), Vec::new());
-                let read = outbox.read(&mut reader, ROWS, |&crate::recent_rows::LoggedRow { number, .. }| {
-                    rows.push(number);
-                    true
-                });
+                let mut reader = ReaderCursor::starting_at(outbox.lock_state().first_unexported_file_row());
+                let mut rows = Vec::new();
+                let read = outbox.read_finished_rows(
+                    &mut reader,
+                    ROWS,
+                    |&crate::recent_rows::LoggedRow { number, .. }| {
+                        rows.push(number);
+                        true
+                    },
+                );
                 read.expect("reads");
                 // Those that a file has may have gone meanwhile.
-                let needed: Vec<u64> = (outbox.state().passed_by_files()..ROWS).collect();
+                let needed: Vec<u64> = (outbox.lock_state().first_unexported_file_row()..ROWS).collect();
                 assert!(rows.ends_with(&needed) && rows.is_sorted(), "from {:?} on", needed.first());
             }
         });
         for passed in (100..ROWS).step_by(100) {
-            outbox.state().pass(CSV_READER_NAME, passed, KeyValueBatch::default()).expect("kept");
-            outbox.settle(&mut ExportThrottle::unthrottled());
+            outbox.lock_state().store_reader_cursor(CSV_READER_NAME, passed, KeyValueBatch::default()).expect("kept");
+            outbox.remove_obsolete_segments(&mut ExportThrottle::unthrottled());
         }
         reader.join().expect("it misses nothing");
     });
@@ -227,22 +235,23 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
 
 #[test]
 fn disk_is_synced_only_if_there_are_unsynced_writes() {
-    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
     let outbox = in_memory(dir.path(), &memory);
-    outbox.put_closed(&row(1, 1)).expect("kept");
-    outbox.force().expect("synced");
+    outbox.put_closed_row(&row(1, 1)).expect("kept");
+    outbox.sync_written_entries().expect("synced");
     memory.refuse_syncs(true);
-    outbox.force().expect("there is nothing new");
-    outbox.put_closed(&row(2, 1)).expect("kept");
-    outbox.force().expect_err("it is refused");
-    assert!(!outbox.stores());
+    outbox.sync_written_entries().expect("there is nothing new");
+    outbox.put_closed_row(&row(2, 1)).expect("kept");
+    outbox.sync_written_entries().expect_err("it is refused");
+    assert!(!outbox.can_store_new_call());
     // Linux reports the error only once: the next sync of the same file would succeed.
     memory.refuse_syncs(false);
-    outbox.force().expect("it is written anew");
-    assert!(outbox.stores());
+    outbox.sync_written_entries().expect("it is written anew");
+    assert!(outbox.can_store_new_call());
     memory.lose_unsynced();
     drop(outbox);
-    assert_eq!(in_memory(dir.path(), &memory).pending(), 2);
+    assert_eq!(in_memory(dir.path(), &memory).unexported_row_count(), 2);
 }
 
 /// Room is kept behind the entries, where a reader does not see it.
@@ -251,84 +260,91 @@ fn a_segment_has_room_for_the_ends_of_calls() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for call in 0..50 {
-        outbox.put_open(&row(call, 1)).expect("kept");
+        outbox.put_open_row(&row(call, 1)).expect("kept");
     }
-    outbox.sync().expect("synced");
+    outbox.sync_with_heartbeat().expect("synced");
     let (segment, wanted) = {
-        let state = outbox.state();
-        (state.log.last_segment().expect("one").1, state.wanted_room())
+        let state = outbox.lock_state();
+        (state.log.last_segment().expect("one").1, state.needed_free_bytes())
     };
-    assert!(wanted > (1 << 20) + 50 * 1_000 && segment.room >= segment.bytes + wanted, "{segment:?}");
+    assert!(wanted > (1 << 20) + 50 * 1_000 && segment.preallocated_bytes >= segment.bytes + wanted, "{segment:?}");
     let length = std::fs::metadata(dir.path().join("outbox/log/000000000001.log")).expect("there").len();
     assert_eq!(length, segment.bytes);
 }
 
 #[test]
 fn node_with_an_almost_full_disk_starts_but_rejects_calls() {
-    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
-    memory.set_room(Some(1 << 20));
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
+    memory.set_free_bytes(Some(1 << 20));
     let outbox = in_memory(dir.path(), &memory);
-    outbox.sync().expect("there is room for that");
-    assert!(!outbox.stores());
-    outbox.put_closed(&row(1, 1)).expect("kept");
-    memory.set_room(Some(0));
-    outbox.put_closed(&row(2, 1)).expect("kept in memory");
-    outbox.sync().expect_err("it is full");
-    memory.set_room(None);
-    outbox.sync().expect("it is stored");
-    assert!(outbox.stores());
+    outbox.sync_with_heartbeat().expect("there is room for that");
+    assert!(!outbox.can_store_new_call());
+    outbox.put_closed_row(&row(1, 1)).expect("kept");
+    memory.set_free_bytes(Some(0));
+    outbox.put_closed_row(&row(2, 1)).expect("kept in memory");
+    outbox.sync_with_heartbeat().expect_err("it is full");
+    memory.set_free_bytes(None);
+    outbox.sync_with_heartbeat().expect("it is stored");
+    assert!(outbox.can_store_new_call());
     drop(outbox);
-    assert_eq!(in_memory(dir.path(), &memory).pending(), 2);
+    assert_eq!(in_memory(dir.path(), &memory).unexported_row_count(), 2);
 }
 
 /// The log itself may be what fills it.
 #[test]
 fn a_full_disk_reclaims_unneeded_data() {
-    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
     let outbox = in_memory(dir.path(), &memory);
     for call in 0..400 {
-        outbox.put_closed(&row(call, 1)).expect("kept");
+        outbox.put_closed_row(&row(call, 1)).expect("kept");
         if [99, 199, 299].contains(&call) {
-            outbox.settle(&mut ExportThrottle::unthrottled());
+            outbox.remove_obsolete_segments(&mut ExportThrottle::unthrottled());
         }
     }
-    assert_eq!(memory.lengths().len(), 4, "their rows are in no file");
-    memory.set_room(Some(2_048));
-    assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 400);
-    outbox.settle(&mut ExportThrottle::unthrottled());
-    assert_eq!(memory.lengths().len(), 1, "though there is no room for another one");
+    assert_eq!(memory.segment_lengths().len(), 4, "their rows are in no file");
+    memory.set_free_bytes(Some(2_048));
+    assert_eq!(outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), 400);
+    outbox.remove_obsolete_segments(&mut ExportThrottle::unthrottled());
+    assert_eq!(memory.segment_lengths().len(), 1, "though there is no room for another one");
 }
 
 /// The disk takes what is written, and is not done with forcing it.
 #[test]
 fn no_call_is_taken_while_too_much_waits_for_the_disk() {
-    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
     let outbox = in_memory(dir.path(), &memory);
     let write = |_| {
         let mut batch = KeyValueBatch::default();
         batch.put("z", vec![7; 1 << 20]);
-        outbox.state().write(batch).expect("kept");
+        outbox.lock_state().write_batch(batch).expect("kept");
     };
     (0..31).for_each(write);
-    assert!(outbox.stores());
+    assert!(outbox.can_store_new_call());
     (0..2).for_each(write);
-    assert!(!outbox.stores());
-    outbox.force().expect("synced");
-    assert!(outbox.stores());
+    assert!(!outbox.can_store_new_call());
+    outbox.sync_written_entries().expect("synced");
+    assert!(outbox.can_store_new_call());
 }
 
 #[test]
 fn a_retracted_row_is_never_read() {
-    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
     let outbox = in_memory(dir.path(), &memory);
-    (0..3).for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
+    (0..3).for_each(|call| outbox.put_closed_row(&row(call, 1)).expect("kept"));
     let mut batch = KeyValueBatch::default();
     batch.delete(row_key(1));
-    outbox.state().write(batch).expect("kept");
-    assert_eq!(outbox.pending(), 2);
+    outbox.lock_state().write_batch(batch).expect("kept");
+    assert_eq!(outbox.unexported_row_count(), 2);
     drop(outbox);
     let outbox = in_memory(dir.path(), &memory);
-    assert_eq!((outbox.pending(), outbox.export(ExportThrottle::unthrottled()).expect("exports")), (2, 2));
+    assert_eq!(
+        (outbox.unexported_row_count(), outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports")),
+        (2, 2)
+    );
     let calls: Vec<String> = all(dir.path()).iter().map(|row| row["call_id"].clone()).collect();
-    assert_eq!((calls, outbox.pending()), (vec!["7.1.0".to_owned(), "7.1.2".to_owned()], 0));
+    assert_eq!((calls, outbox.unexported_row_count()), (vec!["7.1.0".to_owned(), "7.1.2".to_owned()], 0));
 }

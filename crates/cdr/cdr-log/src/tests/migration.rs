@@ -32,7 +32,7 @@ fn left_by(release: &str) -> tempfile::TempDir {
 fn finish(dir: &Path) -> BTreeSet<[String; 4]> {
     let outbox = Outbox::open(options(dir)).expect("opens");
     close_orphans(&outbox);
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let rows = all(dir);
     let reported: BTreeSet<_> =
         rows.iter().map(|row| ["id", "final", "reason", "duration_ms"].map(|c| row[c].clone())).collect();
@@ -50,13 +50,14 @@ fn outbox_of_each_release_is_migrated_completely() {
             fs::read_dir(&folder).expect("there").map(|entry| entry.expect("entry").file_name()).collect();
         assert_eq!(left, ["log"], "{release}: what was taken over is gone");
         let (kept, homes) = {
-            let state = outbox.state();
-            let copies = state.kept.nodes().into_iter().map(|node| (node, state.rows_of(node, b"").count()));
+            let state = outbox.lock_state();
+            let copies =
+                state.replicas.replicated_nodes().into_iter().map(|node| (node, state.rows_of(node, b"").count()));
             (copies.collect::<Vec<_>>(), state.log.get(b"i").is_some())
         };
         assert!(matches!(kept[..], [(1 | 2, 4..)]), "{release}: the copy of the other node: {kept:?}");
         assert_eq!(homes, release != RELEASES[0], "the first one did not note whose it was");
-        let finished = outbox.pending();
+        let finished = outbox.unexported_row_count();
         drop(outbox);
         let rows = finish(dir.path());
         let died = rows.iter().filter(|[_, is_final, reason, _]| is_final == "true" && reason == "process_died");
@@ -78,9 +79,10 @@ fn interrupted_migration_loses_and_duplicates_nothing() {
             (finish(dir.path()), log)
         };
         let (expected, log) = expected;
-        let (mut entries, mut ends) = (EntryIter::new(&log[SEGMENT_HEADER.len()..]), vec![0]);
+        let mut entries = EntryIter::new(&log[SEGMENT_HEADER.len()..]);
+        let mut ends = vec![0];
         while entries.next().is_some() {
-            ends.push(entries.at());
+            ends.push(entries.offset());
         }
         // With the last entry nothing of the former outbox is there any more.
         let ends = &ends[..ends.len() - 1];
@@ -104,9 +106,10 @@ fn interrupted_migration_loses_and_duplicates_nothing() {
 #[test]
 fn a_call_is_not_charged_for_the_uptime_of_an_earlier_release() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (outbox, now) = (Outbox::open(options(dir.path())).expect("opens"), supervise::now().wall);
-    outbox.put_open(&CdrRow { answered: Some(now), ended: now, duration_ms: 0, ..row(1, 1) }).expect("kept");
-    outbox.state().beat(Wall(now.0 + 8_000)).expect("kept");
+    let outbox = Outbox::open(options(dir.path())).expect("opens");
+    let now = supervise::now().wall;
+    outbox.put_open_row(&CdrRow { answered: Some(now), ended: now, duration_ms: 0, ..row(1, 1) }).expect("kept");
+    outbox.lock_state().write_heartbeat(Wall(now.0 + 8_000)).expect("kept");
     drop(outbox);
     let beat = postcard::to_allocvec(&(now.0 + 3_600_000)).expect("written");
     let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("short").to_le_bytes();

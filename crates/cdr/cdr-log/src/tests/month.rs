@@ -45,8 +45,8 @@ impl Site {
 
     async fn post(&mut self) {
         // After a lost response, the next round continues from the ledger's cursor.
-        if self.progress.book(&self.outbox, &self.node).await.is_err() {
-            self.progress.book(&self.outbox, &self.node).await.expect("posted");
+        if self.progress.post_pending_charges(&self.outbox, &self.node).await.is_err() {
+            self.progress.post_pending_charges(&self.outbox, &self.node).await.expect("posted");
         }
     }
 }
@@ -69,7 +69,8 @@ impl Switch {
     }
 
     fn configure(&mut self, tables: &str) {
-        (self.view, self.revision) = (testkit::tables::view(tables), self.revision + 1);
+        self.view = testkit::tables::view(tables);
+        self.revision = self.revision + 1;
         self.sites.iter_mut().for_each(|site| site.node.tables = self.view.tables().clone());
     }
 
@@ -82,7 +83,9 @@ impl Switch {
 
     fn pay(&self, account: &str, amount: i64, at: u64) {
         let (who, token, correction) = Default::default();
-        let (node, reference, amount) = (&self.sites[0].node, at.to_string(), Money(amount));
+        let node = &self.sites[0].node;
+        let reference = at.to_string();
+        let amount = Money(amount);
         // Like the API, which opens a vendor's balance before its first payment.
         node.apply(&Change::Enter(vec![ledger::credit::BalanceOperation::Open { account: account.into() }]));
         let payment = Payment { account: account.into(), reference, amount, at, who, token, correction, request: 0 };
@@ -98,7 +101,8 @@ impl Switch {
         world.node.restores = id.is_multiple_of(5);
         world.now.wall = Wall(call.at);
         world.act(call.source.agent, |agent, now| {
-            (agent.name, agent.script.user) = (id.to_string(), call.caller);
+            agent.name = id.to_string();
+            agent.script.user = call.caller;
             agent.call(now, &format!("{}{}", call.source.tech_prefix, call.called));
         });
         world.run_for(Duration::from_millis(call.talk_ms + 500));
@@ -161,10 +165,13 @@ fn setting(name: &str, default: u64) -> u64 {
 
 #[tokio::test]
 async fn month_with_every_rating_feature_agrees_with_the_reference_model() {
-    let (calls, mut random) = (setting("MONTH_CALLS", 1_000), SeededRng(setting("MONTH_SEED", 1)));
+    let calls = setting("MONTH_CALLS", 1_000);
+    let mut random = SeededRng(setting("MONTH_SEED", 1));
     let mut business = Business::generate(&mut random, calls);
-    let (mut switch, mut books) = (Switch::start(&business.toml()).await, ExpectedLedger::default());
-    let (mut expected, mut events) = (BTreeMap::new(), EVENTS.iter().peekable());
+    let mut switch = Switch::start(&business.toml()).await;
+    let mut books = ExpectedLedger::default();
+    let mut expected = BTreeMap::new();
+    let mut events = EVENTS.iter().peekable();
     for id in 0..calls {
         let now = START_MS + id * DAYS * DAY / calls + random.below(DAYS * DAY / calls);
         if OUTAGE.contains(&now) {
@@ -190,7 +197,7 @@ async fn month_with_every_rating_feature_agrees_with_the_reference_model() {
         // The second node posts days late, so that the ledger gets CDRs out of order.
         let late = random.below(3) == 0;
         let site = &mut switch.sites[usize::from(late)];
-        site.outbox.put_closed(&row).expect("stored");
+        site.outbox.put_closed_row(&row).expect("stored");
         if random.below(if late { 60 } else { 4 }) == 0 {
             site.node.loses.store(random.below(4) == 0, Ordering::Relaxed);
             site.post().await;

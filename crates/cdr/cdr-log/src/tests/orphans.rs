@@ -6,13 +6,16 @@ use super::*;
 fn a_final_row_closes_the_open_one() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    outbox.put_open(&row(1, 1)).expect("kept");
-    outbox.put_closed(&row(1, 1)).expect("kept");
-    assert_eq!((outbox.pending(), outbox.state().size()), (1, 1));
-    assert_eq!((outbox.export(ExportThrottle::unthrottled()).expect("exports"), outbox.pending()), (1, 0));
+    outbox.put_open_row(&row(1, 1)).expect("kept");
+    outbox.put_closed_row(&row(1, 1)).expect("kept");
+    assert_eq!((outbox.unexported_row_count(), outbox.lock_state().replicated_row_count()), (1, 1));
+    assert_eq!(
+        (outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), outbox.unexported_row_count()),
+        (1, 0)
+    );
     assert_eq!(all(dir.path()).len(), 1);
     assert_eq!(
-        (close_orphans(&outbox), outbox.state().log.from(b"o").count()),
+        (close_orphans(&outbox), outbox.lock_state().log.entries_from(b"o").count()),
         (0, 0),
         "the open row is gone with the finished one"
     );
@@ -25,23 +28,29 @@ fn a_deferred_row_is_exported_once_and_only_if_no_other_node_has_the_call() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let id = |call| row(call, 1).call;
     for call in 1..=4 {
-        outbox.put_open(&row(call, 1)).expect("kept");
-        outbox.defer(Box::new(CdrRow { reason: "bye".into(), ..row(call, 1) })).expect("kept");
+        outbox.put_open_row(&row(call, 1)).expect("kept");
+        outbox.defer_final_row(Box::new(CdrRow { reason: "bye".into(), ..row(call, 1) })).expect("kept");
     }
-    assert_eq!((outbox.export(ExportThrottle::unthrottled()).expect("exports"), outbox.pending()), (0, 4));
-    outbox.finalise(id(1)).expect("kept");
+    assert_eq!(
+        (outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), outbox.unexported_row_count()),
+        (0, 4)
+    );
+    outbox.finalise_deferred_row(id(1)).expect("kept");
     for (call, is_ours) in [(2, false), (3, true)] {
-        outbox.abandon(id(call));
+        outbox.abandon_call(id(call));
         // A confirmation that arrives too late.
-        outbox.finalise(id(call)).expect("nothing");
-        assert_eq!(outbox.state().resolve(id(call), is_ours).expect("resolved"), 1);
+        outbox.finalise_deferred_row(id(call)).expect("nothing");
+        assert_eq!(outbox.lock_state().resolve_orphaned_rows(id(call), is_ours).expect("resolved"), 1);
     }
-    assert_eq!((outbox.export(ExportThrottle::unthrottled()).expect("exports"), outbox.pending()), (2, 1));
-    outbox.sync().expect("synced");
+    assert_eq!(
+        (outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), outbox.unexported_row_count()),
+        (2, 1)
+    );
+    outbox.sync_with_heartbeat().expect("synced");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 1, "the fourth survives a crash");
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| format!("{} {}", row["id"], row["reason"])).collect();
     rows.sort();
     assert_eq!(rows, ["7.1.1-1 bye", "7.1.3-1 bye", "7.1.4-1 bye"]);
@@ -53,11 +62,11 @@ fn only_a_deferred_row_shows_that_the_switch_hung_up_under_the_lease() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let [deferred, held] =
         [1, 2].map(|call| CdrRow { ended_by: EndedBy::Switch, reason: "operator".into(), ..row(call, 1) });
-    outbox.defer(Box::new(deferred.clone())).expect("kept");
+    outbox.defer_final_row(Box::new(deferred.clone())).expect("kept");
     outbox.put_held(&held).expect("kept");
     let flags = [deferred.call, held.call].map(|call| {
-        outbox.abandon(call);
-        outbox.state().observations(call)[0].row.extension.is_ended_under_lease
+        outbox.abandon_call(call);
+        outbox.lock_state().orphaned_rows(call)[0].row.extension.is_ended_under_lease
     });
     assert_eq!(flags, [true, false]);
 }
@@ -74,23 +83,23 @@ fn rows_of_an_unanswered_call_wait_until_their_writer_is_known() {
         outbox.put_held(&failed(call, 2, true)).expect("kept");
     }
     // Closed just before the node noticed the cut.
-    outbox.defer(Box::new(failed(4, 1, true))).expect("kept");
-    outbox.abandon(row(4, 1).call);
-    assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 0);
+    outbox.defer_final_row(Box::new(failed(4, 1, true))).expect("kept");
+    outbox.abandon_call(row(4, 1).call);
+    assert_eq!(outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), 0);
     // The first call resumes here, the second and fourth were taken over, and the third is still held when the process
     // dies.
-    outbox.put_closed(&failed(1, 1, false)).expect("kept");
-    outbox.put_closed(&failed(1, 2, true)).expect("kept");
-    outbox.abandon(row(2, 1).call);
-    assert_eq!(outbox.state().waiting_takeovers(row(2, 1).call), Some(0));
+    outbox.put_closed_row(&failed(1, 1, false)).expect("kept");
+    outbox.put_closed_row(&failed(1, 2, true)).expect("kept");
+    outbox.abandon_call(row(2, 1).call);
+    assert_eq!(outbox.lock_state().waiting_takeovers(row(2, 1).call), Some(0));
     for taken in [2, 4] {
-        outbox.state().resolve(row(taken, 1).call, false).expect("resolved");
+        outbox.lock_state().resolve_orphaned_rows(row(taken, 1).call, false).expect("resolved");
     }
-    outbox.sync().expect("synced");
+    outbox.sync_with_heartbeat().expect("synced");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 2);
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| format!("{} {}", row["id"], row["reason"])).collect();
     rows.sort();
     assert_eq!(rows, ["7.1.1-1 no answer", "7.1.1-2 no answer", "7.1.3-1 no answer", "7.1.3-2 no answer"]);
@@ -101,9 +110,9 @@ fn a_node_that_takes_its_own_call_back_and_dies_again_writes_one_row() {
     let dir = tempfile::tempdir().expect("a folder");
     for takeovers in 0..2 {
         let outbox = Outbox::open(options(dir.path())).expect("opens");
-        outbox.state().find_orphans().expect("reads");
-        outbox.put_open(&CdrRow { takeovers, ..row(1, 1) }).expect("kept");
-        outbox.sync().expect("synced");
+        outbox.lock_state().find_orphans().expect("reads");
+        outbox.put_open_row(&CdrRow { takeovers, ..row(1, 1) }).expect("kept");
+        outbox.sync_with_heartbeat().expect("synced");
     }
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     assert_eq!(close_orphans(&outbox), 1);
@@ -116,15 +125,15 @@ fn a_deferred_row_of_a_taken_over_call_is_abandoned_like_any_other() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let taken = CdrRow { takeovers: 1, ..row(1, 1) };
     // The call's rows from an earlier incarnation wait as well.
-    outbox.put_open(&row(1, 1)).expect("kept");
-    outbox.abandon(taken.call);
-    outbox.put_open(&taken).expect("kept");
-    outbox.defer(Box::new(taken.clone())).expect("kept");
+    outbox.put_open_row(&row(1, 1)).expect("kept");
+    outbox.abandon_call(taken.call);
+    outbox.put_open_row(&taken).expect("kept");
+    outbox.defer_final_row(Box::new(taken.clone())).expect("kept");
     assert!(has_retaken(&outbox, taken.call), "so far nobody else can have it");
-    outbox.abandon(taken.call);
+    outbox.abandon_call(taken.call);
     assert!(!has_retaken(&outbox, taken.call) && has_taken(&outbox, taken.call));
-    assert_eq!(outbox.state().resolve(taken.call, true).expect("resolved"), 1);
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    assert_eq!(outbox.lock_state().resolve_orphaned_rows(taken.call, true).expect("resolved"), 1);
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let rows = all(dir.path());
     assert_eq!((rows.len(), &*rows[0]["takeovers"]), (1, "1"));
 }
@@ -134,22 +143,22 @@ fn a_node_claims_a_call_until_another_node_takes_it_over() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let taken = CdrRow { takeovers: 1, ..row(1, 1) };
-    outbox.put_open(&taken).expect("kept");
-    outbox.abandon(taken.call);
+    outbox.put_open_row(&taken).expect("kept");
+    outbox.abandon_call(taken.call);
     assert!(has_taken(&outbox, taken.call), "who has it now is not known");
-    outbox.state().resolve(taken.call, false).expect("resolved");
+    outbox.lock_state().resolve_orphaned_rows(taken.call, false).expect("resolved");
     assert!(!has_taken(&outbox, taken.call), "the other one would leave its record to this node");
     let own = row(2, 1);
-    outbox.put_open(&own).expect("kept");
-    outbox.abandon(own.call);
-    outbox.state().resolve(own.call, false).expect("resolved");
-    assert!([taken.call, own.call].iter().all(|call| outbox.state().has_passed_on(*call)));
+    outbox.put_open_row(&own).expect("kept");
+    outbox.abandon_call(own.call);
+    outbox.lock_state().resolve_orphaned_rows(own.call, false).expect("resolved");
+    assert!([taken.call, own.call].iter().all(|call| outbox.lock_state().has_left_cdrs_to_other_node(*call)));
     let is_open = |seconds: u64| {
         let now = supervise::now().wall.0 + seconds * 1_000;
-        outbox.state().has_just_passed_on(taken.call, Wall(now))
+        outbox.lock_state().was_call_just_taken_over(taken.call, Wall(now))
     };
     assert!(is_open(0) && !is_open(6), "a client that polls the nodes in turn must wait");
-    outbox.put_open(&taken).expect("kept");
+    outbox.put_open_row(&taken).expect("kept");
     assert!(has_taken(&outbox, taken.call) && !is_open(0), "it has come back");
 }
 
@@ -158,7 +167,7 @@ fn a_node_claims_a_call_until_another_node_takes_it_over() {
 fn export_terminates_while_new_rows_arrive() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    outbox.put_closed(&row(1, 1)).expect("kept");
+    outbox.put_closed_row(&row(1, 1)).expect("kept");
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -167,14 +176,17 @@ fn export_terminates_while_new_rows_arrive() {
                 while files(dir.path()).len() == files_before && !done.load(Ordering::Relaxed) {
                     std::thread::yield_now();
                 }
-                outbox.put_closed(&row(call, 1)).expect("kept");
+                outbox.put_closed_row(&row(call, 1)).expect("kept");
             }
         });
-        assert_eq!(outbox.export(ExportThrottle::steady()).expect("exports"), 1);
+        assert_eq!(outbox.export_finished_rows(ExportThrottle::throttled()).expect("exports"), 1);
         assert_eq!(files(dir.path()).len(), 1);
         done.store(true, Ordering::Relaxed);
     });
-    assert_eq!((outbox.pending(), outbox.export(ExportThrottle::unthrottled()).expect("exports")), (18, 18));
+    assert_eq!(
+        (outbox.unexported_row_count(), outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports")),
+        (18, 18)
+    );
 }
 
 #[test]
@@ -183,21 +195,21 @@ fn a_crash_at_any_moment_leaves_no_open_row_of_a_call_that_is_finished() {
         let dir = tempfile::tempdir().expect("a folder");
         let outbox = Outbox::open(options(dir.path())).expect("opens");
         for call in 0..6 {
-            outbox.put_open(&row(call, 1)).expect("kept");
+            outbox.put_open_row(&row(call, 1)).expect("kept");
         }
         // In another order than they began; two go on.
         for call in [3, 0, 5, 1] {
-            outbox.put_closed(&row(call, 1)).expect("kept");
+            outbox.put_closed_row(&row(call, 1)).expect("kept");
         }
         match moment {
             "before the export" => {}
             "after naming the file" => outbox.stop_after_naming().expect("stops"),
-            _ => assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 4),
+            _ => assert_eq!(outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), 4),
         }
         drop(outbox);
         let outbox = Outbox::open(options(dir.path())).expect("opens again");
         assert_eq!(close_orphans(&outbox), 2, "{moment}");
-        outbox.export(ExportThrottle::unthrottled()).expect("exports");
+        outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
         let mut ids: Vec<String> = all(dir.path()).iter().map(|row| row["id"].clone()).collect();
         ids.sort_unstable();
         assert_eq!(ids, (0..6).map(|call| format!("7.1.{call}-1")).collect::<Vec<_>>(), "{moment}");
@@ -210,17 +222,17 @@ fn a_call_with_a_failed_attempt_has_one_final_row_whatever_happens() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     // 1 fails over and dies with the process; 2 fails over, is answered and dies; 3 fails and is over in order.
     for call in 1..=3 {
-        outbox.put_closed(&failed_attempt(call, 1)).expect("kept");
-        outbox.put_closed(&failed_attempt(call, 2)).expect("kept");
+        outbox.put_closed_row(&failed_attempt(call, 1)).expect("kept");
+        outbox.put_closed_row(&failed_attempt(call, 2)).expect("kept");
     }
-    outbox.put_open(&row(2, 3)).expect("kept");
+    outbox.put_open_row(&row(2, 3)).expect("kept");
     // A forked attempt that ends after the answer does not make the answered call an unanswered one.
-    outbox.put_closed(&failed_attempt(2, 4)).expect("kept");
-    outbox.put_closed(&CdrRow { is_final: true, ..failed_attempt(3, 3) }).expect("kept");
+    outbox.put_closed_row(&failed_attempt(2, 4)).expect("kept");
+    outbox.put_closed_row(&CdrRow { is_final: true, ..failed_attempt(3, 3) }).expect("kept");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 2);
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let rows = all(dir.path());
     let mut ids: Vec<&String> = rows.iter().map(|row| &row["id"]).collect();
     ids.sort_unstable();
@@ -248,13 +260,13 @@ fn process_downtime_is_not_charged() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let answered = supervise::now().wall;
     let open = |call| CdrRow { answered: Some(answered), ended: answered, duration_ms: 0, ..row(call, 1) };
-    outbox.put_open(&open(1)).expect("kept");
-    outbox.put_open(&CdrRow { answered: Some(Wall(answered.0 + 60_000)), ..open(2) }).expect("kept");
+    outbox.put_open_row(&open(1)).expect("kept");
+    outbox.put_open_row(&CdrRow { answered: Some(Wall(answered.0 + 60_000)), ..open(2) }).expect("kept");
     drop(outbox);
     // No heartbeat was ever written: both ended when they began.
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     close_orphans(&outbox);
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     assert!(all(dir.path()).iter().all(|row| row["billed_seconds"] == "0" && row["answered"] == row["ended"]));
 }
 
@@ -291,17 +303,17 @@ fn a_call_whose_end_was_not_reported_is_charged_to_its_end_after_a_restart() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for call in 1..=2 {
-        outbox.put_open(&row(call, 1)).expect("kept");
-        outbox.put_ended(&CdrRow { reason: "bye".into(), ..row(call, 1) }).expect("kept");
+        outbox.put_open_row(&row(call, 1)).expect("kept");
+        outbox.put_ended_row(&CdrRow { reason: "bye".into(), ..row(call, 1) }).expect("kept");
     }
-    outbox.put_ended(&CdrRow { reason: "bye".into(), ..row(3, 1) }).expect("it was never open here");
+    outbox.put_ended_row(&CdrRow { reason: "bye".into(), ..row(3, 1) }).expect("it was never open here");
     // Of one it becomes known in time.
-    outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(1, 1) }).expect("kept");
-    outbox.sync().expect("synced");
+    outbox.put_closed_row(&CdrRow { reason: "bye".into(), ..row(1, 1) }).expect("kept");
+    outbox.sync_with_heartbeat().expect("synced");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 1);
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let rows: Vec<_> =
         all(dir.path()).iter().map(|row| ["id", "reason", "billed_seconds"].map(|c| row[c].clone())).collect();
     assert_eq!(rows, [["7.1.1-1", "bye", "4"], ["7.1.2-1", "bye", "4"]]);
@@ -315,19 +327,19 @@ fn a_refused_write_is_retried_and_a_crash_before_that_overcharges_nothing() {
         let outbox = Outbox::open(options(dir.path())).expect("opens");
         let now = supervise::now().wall;
         let open = |call| CdrRow { answered: Some(now), ended: now, duration_ms: 0, ..row(call, 1) };
-        outbox.put_open(&open(1)).expect("kept");
-        outbox.sync().expect("synced");
-        assert!(outbox.stores());
+        outbox.put_open_row(&open(1)).expect("kept");
+        outbox.sync_with_heartbeat().expect("synced");
+        assert!(outbox.can_store_new_call());
         let heal = outbox.break_disk();
-        outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(1, 1) }).expect("kept in memory");
-        outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(2, 1) }).expect("kept in memory");
+        outbox.put_closed_row(&CdrRow { reason: "bye".into(), ..row(1, 1) }).expect("kept in memory");
+        outbox.put_closed_row(&CdrRow { reason: "bye".into(), ..row(2, 1) }).expect("kept in memory");
         outbox.writer.write_pending();
-        assert!(!outbox.stores(), "no new call is taken");
-        outbox.sync().expect_err("it is refused");
+        assert!(!outbox.can_store_new_call(), "no new call is taken");
+        outbox.sync_with_heartbeat().expect_err("it is refused");
         if !dies {
             heal();
-            outbox.sync().expect("it is taken");
-            assert!(outbox.stores());
+            outbox.sync_with_heartbeat().expect("it is taken");
+            assert!(outbox.can_store_new_call());
         }
         drop(outbox);
         if dies {
@@ -335,7 +347,7 @@ fn a_refused_write_is_retried_and_a_crash_before_that_overcharges_nothing() {
         }
         let outbox = Outbox::open(options(dir.path())).expect("opens again");
         close_orphans(&outbox);
-        outbox.export(ExportThrottle::unthrottled()).expect("exports");
+        outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
         let rows: Vec<_> =
             all(dir.path()).iter().map(|row| ["id", "reason", "billed_seconds"].map(|c| row[c].clone())).collect();
         if dies {
@@ -352,13 +364,16 @@ fn a_refused_write_is_retried_and_a_crash_before_that_overcharges_nothing() {
 fn a_call_is_charged_until_its_own_process_died_however_often_the_node_restarts() {
     let dir = tempfile::tempdir().expect("a folder");
     let memory = MemoryFolder::default();
-    let open =
-        || Outbox::open(Options { alone: false, memory: Some(memory.clone()), ..options(dir.path()) }).expect("opens");
-    let (outbox, now) = (open(), supervise::now().wall);
-    outbox.put_open(&CdrRow { answered: Some(now), ended: now, duration_ms: 0, ..row(1, 1) }).expect("kept");
+    let open = || {
+        Outbox::open(Options { is_standalone: false, memory: Some(memory.clone()), ..options(dir.path()) })
+            .expect("opens")
+    };
+    let outbox = open();
+    let now = supervise::now().wall;
+    outbox.put_open_row(&CdrRow { answered: Some(now), ended: now, duration_ms: 0, ..row(1, 1) }).expect("kept");
     for lived_for in [8_000, 600_000, 1_200_000] {
-        open().state().beat(Wall(now.0 + lived_for)).expect("memory");
-        assert_eq!(open().state().find_orphans().expect("reads"), 1);
+        open().lock_state().write_heartbeat(Wall(now.0 + lived_for)).expect("memory");
+        assert_eq!(open().lock_state().find_orphans().expect("reads"), 1);
     }
     let outbox = open();
     assert_eq!(close_orphans(&outbox), 1);
@@ -375,9 +390,9 @@ fn an_outbox_of_the_first_release_is_read_whole() {
     std::fs::create_dir_all(&journal).expect("made");
     std::fs::write(journal.join("000000000001.journal"), include_bytes!("first-release.journal")).expect("written");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    assert_eq!((outbox.pending(), close_orphans(&outbox)), (3, 3));
+    assert_eq!((outbox.unexported_row_count(), close_orphans(&outbox)), (3, 3));
     assert!(has_taken(&outbox, CallId { shard: 7, epoch: 1, call: 2 }));
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let columns = ["id", "final", "node", "duration_ms", "reason", "sip_code", "egress_trunk"];
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| columns.map(|column| row[column].clone())).collect();
     rows.sort_unstable();
@@ -400,11 +415,11 @@ fn a_node_that_took_a_call_over_and_died_closes_its_row_itself() {
     let taken = CdrRow { takeovers: 1, ..row(1, 1) };
     {
         let outbox = Outbox::open(options(dir.path())).expect("opens");
-        outbox.put_open(&taken).expect("kept");
+        outbox.put_open_row(&taken).expect("kept");
         assert!(has_taken(&outbox, taken.call) && has_retaken(&outbox, taken.call));
-        outbox.state().abandon(taken.call, taken.ended);
+        outbox.lock_state().abandon_call(taken.call, taken.ended);
         assert!(!has_retaken(&outbox, taken.call), "another node owns the call now");
-        outbox.put_open(&taken).expect("kept");
+        outbox.put_open_row(&taken).expect("kept");
         assert!(has_retaken(&outbox, taken.call), "it has come once more");
     }
     let outbox = Outbox::open(options(dir.path())).expect("opens");
@@ -414,13 +429,15 @@ fn a_node_that_took_a_call_over_and_died_closes_its_row_itself() {
 
 #[test]
 fn calls_that_were_taken_over_are_remembered_for_days_and_not_for_ever() {
-    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
     let outbox = Outbox::open(Options { memory: Some(memory), ..options(dir.path()) }).expect("opens");
     let taken = |call| CdrRow { takeovers: 1, ..row(call, 1) };
-    (0..1_100).for_each(|call| outbox.put_open(&taken(call)).expect("kept"));
-    let (now, day) = (supervise::now().wall.0, 86_400_000);
+    (0..1_100).for_each(|call| outbox.put_open_row(&taken(call)).expect("kept"));
+    let now = supervise::now().wall.0;
+    let day = 86_400_000;
     for (days, remembered) in [(6, 1_100), (8, 0)] {
-        outbox.forget_taken(Wall(now + days * day)).expect("kept");
+        outbox.forget_expired_takeovers(Wall(now + days * day)).expect("kept");
         assert_eq!((0..1_100).filter(|call| has_taken(&outbox, taken(*call).call)).count(), remembered);
     }
 }
@@ -431,19 +448,19 @@ fn both_legs_of_a_transferred_call_have_a_row_when_the_process_dies() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     // 1 dies while both of its legs are counted; of 2 one has ended, of 3 both have.
     for call in 1..=3 {
-        outbox.put_open(&row(call, 1)).expect("kept");
-        outbox.put_open(&CdrRow { is_final: false, ..row(call, 1) }).expect("kept");
-        outbox.put_open(&row(call, 2)).expect("kept");
+        outbox.put_open_row(&row(call, 1)).expect("kept");
+        outbox.put_open_row(&CdrRow { is_final: false, ..row(call, 1) }).expect("kept");
+        outbox.put_open_row(&row(call, 2)).expect("kept");
     }
     for call in 2..=3 {
-        outbox.put_closed(&CdrRow { is_final: false, ..row(call, 1) }).expect("kept");
+        outbox.put_closed_row(&CdrRow { is_final: false, ..row(call, 1) }).expect("kept");
     }
-    outbox.put_closed(&row(3, 2)).expect("kept");
+    outbox.put_closed_row(&row(3, 2)).expect("kept");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 3);
     assert_eq!(close_orphans(&outbox), 0, "nothing is left");
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| (row["id"].clone(), row["final"].clone())).collect();
     rows.sort();
     let ids: Vec<_> = rows.iter().map(|(id, is_final)| (&id[id.len() - 3..], is_final == "true")).collect();
@@ -454,9 +471,9 @@ fn both_legs_of_a_transferred_call_have_a_row_when_the_process_dies() {
 fn small_step_of_the_wall_clock_is_not_billed_after_a_crash() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    let now = outbox.steady();
-    outbox.put_open(&CdrRow { ended: Wall(now.0 - 700), ..row(1, 1) }).expect("kept");
-    outbox.state().beat(now).expect("kept");
+    let now = outbox.steady_wall_time();
+    outbox.put_open_row(&CdrRow { ended: Wall(now.0 - 700), ..row(1, 1) }).expect("kept");
+    outbox.lock_state().write_heartbeat(now).expect("kept");
     assert_eq!(close_orphans(&outbox), 1);
     outbox.export_all(ExportThrottle::unthrottled()).expect("exports");
     assert_eq!(all(dir.path())[0]["duration_ms"], "3001");
@@ -467,11 +484,11 @@ fn a_node_that_is_cut_off_lists_its_ended_calls_outside_the_cdr_files() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let path = dir.path().join(format!("{}.undecided", outbox.options.node));
-    (1..=2).for_each(|call| outbox.put_open(&CdrRow { reason: "".into(), ..row(call, 1) }).expect("kept"));
-    outbox.defer(Box::new(CdrRow { reason: "bye".into(), ..row(1, 1) })).expect("kept");
+    (1..=2).for_each(|call| outbox.put_open_row(&CdrRow { reason: "".into(), ..row(call, 1) }).expect("kept"));
+    outbox.defer_final_row(Box::new(CdrRow { reason: "bye".into(), ..row(1, 1) })).expect("kept");
     for (is_cut_off, lines) in [(true, Some(2)), (false, None)] {
         outbox.is_cut_off.store(is_cut_off, std::sync::atomic::Ordering::Relaxed);
-        assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 0);
+        assert_eq!(outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), 0);
         assert_eq!(std::fs::read_to_string(&path).ok().map(|text| text.lines().count()), lines);
     }
 }
@@ -483,8 +500,8 @@ fn hangup_is_still_known_after_its_row_has_become_an_observation() {
     let ended = |call, ended_by| CdrRow { reason: "bye".into(), ended_by, ..row(call, 1) };
     for (row, is_hangup) in [(ended(1, EndedBy::Caller), true), (ended(2, EndedBy::Switch), false)] {
         let call = row.call;
-        outbox.defer(Box::new(row)).expect("kept");
-        outbox.abandon(call);
-        assert_eq!(outbox.state().has_waiting_hangup(call), is_hangup);
+        outbox.defer_final_row(Box::new(row)).expect("kept");
+        outbox.abandon_call(call);
+        assert_eq!(outbox.lock_state().has_waiting_hangup(call), is_hangup);
     }
 }

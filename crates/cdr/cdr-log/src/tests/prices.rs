@@ -25,22 +25,23 @@ fn tariff(currency: &str, rate: &str, step: u32) -> Tariff {
 }
 
 pub(super) fn priced(call: u64) -> CdrRow {
-    let (sold, bought) = (Some(tariff("EUR", "0.0600", 60)), Some(tariff("USD", "0.0300", 1)));
-    let deal = LegRating { payer: "acme".into(), sold, bought, exchange: "0.9".parse().ok(), ..LegRating::default() };
-    CdrRow { deal: Some(Arc::new(deal)), ..row(call, 1) }
+    let sold = Some(tariff("EUR", "0.0600", 60));
+    let bought = Some(tariff("USD", "0.0300", 1));
+    let rating = LegRating { payer: "acme".into(), sold, bought, exchange: "0.9".parse().ok(), ..LegRating::default() };
+    CdrRow { deal: Some(Arc::new(rating)), ..row(call, 1) }
 }
 
 #[test]
 fn row_keeps_buy_and_sell_charges_after_a_crash() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    outbox.put_closed(&priced(1)).expect("kept");
-    outbox.put_open(&CdrRow { ended: Wall(T0 + 2_000), duration_ms: 0, ..priced(2) }).expect("kept");
+    outbox.put_closed_row(&priced(1)).expect("kept");
+    outbox.put_open_row(&CdrRow { ended: Wall(T0 + 2_000), duration_ms: 0, ..priced(2) }).expect("kept");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 1);
-    outbox.put_closed(&row(3, 1)).expect("kept");
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.put_closed_row(&row(3, 1)).expect("kept");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let columns = [
         "billed_seconds",
         "sell_rate",
@@ -90,10 +91,10 @@ fn row_keeps_buy_and_sell_charges_after_a_crash() {
 fn abandoned_row_keeps_its_prices_when_it_is_closed() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    outbox.put_open(&CdrRow { duration_ms: 0, ..priced(1) }).expect("kept");
-    outbox.abandon(priced(1).call);
-    let closed = outbox.state().resolve(priced(1).call, true).expect("closed");
-    assert_eq!((closed, outbox.export(ExportThrottle::unthrottled()).expect("exports")), (1, 1));
+    outbox.put_open_row(&CdrRow { duration_ms: 0, ..priced(1) }).expect("kept");
+    outbox.abandon_call(priced(1).call);
+    let closed = outbox.lock_state().resolve_orphaned_rows(priced(1).call, true).expect("closed");
+    assert_eq!((closed, outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports")), (1, 1));
     assert_eq!(all(dir.path())[0]["sell_rate"], "0.0600");
 }
 
@@ -101,8 +102,8 @@ fn abandoned_row_keeps_its_prices_when_it_is_closed() {
 fn prices_are_stored_where_older_releases_ignore_them() {
     let origin = OriginNode { node: "lon-1".into(), site: "lon".into() };
     for of in [None, Some(&origin)] {
-        let bytes = FinishedRow::bytes(&priced(1), of).expect("written");
-        let found = FinishedRow::read(&bytes).expect("reads");
+        let bytes = FinishedRow::encode_unposted(&priced(1), of).expect("written");
+        let found = FinishedRow::decode(&bytes).expect("reads");
         assert_eq!((found.row, found.origin.as_ref()), (priced(1), of));
         let (older, rest) = postcard::take_from_bytes::<CdrRow>(&bytes).expect("a row comes first");
         assert_eq!(older, row(1, 1));
@@ -112,8 +113,8 @@ fn prices_are_stored_where_older_releases_ignore_them() {
 
 #[test]
 fn extension_block_of_a_later_release_is_skipped_and_a_corrupt_one_is_an_error() {
-    let stored = FinishedRow { is_booked: true, ..FinishedRow::own(priced(1)) };
-    let with_block = |block: &[u8]| FinishedRow::read(&[&stored.written().expect("encodes")[..], block].concat());
+    let stored = FinishedRow { is_booked: true, ..FinishedRow::of_this_node(priced(1)) };
+    let with_block = |block: &[u8]| FinishedRow::decode(&[&stored.encode().expect("encodes")[..], block].concat());
     // Three bytes: tag 2000 as a varint with the value 1.
     assert_eq!(with_block(&[3, 0x80, 0x7d, 1]).expect("decodes"), stored);
     assert!(matches!(with_block(&[3, 0x80, 0x7d]), Err(call_record::Error::Malformed(_))));
@@ -122,8 +123,8 @@ fn extension_block_of_a_later_release_is_skipped_and_a_corrupt_one_is_an_error()
 
 #[test]
 fn truncated_prices_are_an_error_and_not_a_free_call() {
-    let bytes = FinishedRow::bytes(&priced(1), None).expect("encodes");
-    assert!(FinishedRow::read(&bytes[..bytes.len() - 2]).is_err());
+    let bytes = FinishedRow::encode_unposted(&priced(1), None).expect("encodes");
+    assert!(FinishedRow::decode(&bytes[..bytes.len() - 2]).is_err());
 }
 
 #[test]
@@ -131,14 +132,14 @@ fn a_stored_row_keeps_its_destination_and_the_terms_of_its_tariffs() {
     use call_record::{CallDirection, Destination};
     let mut row = CdrRow { ingress_account: "hotel".into(), ..priced(1) };
     row.extension.destination = Some(Destination::new("+447700900123;npdi", CallDirection::Forwarded));
-    let deal = Arc::make_mut(row.deal.as_mut().expect("prices"));
-    deal.sold.as_mut().expect("a price").first_rate = "0.5".parse().ok();
-    deal.sold.as_mut().expect("a price").origin_class = Some(schema::qualifier::ZoneOrBandName::of("eea"));
-    deal.bought.as_mut().expect("a cost").rounding.seconds = schema::Round::Down;
+    let rating = Arc::make_mut(row.deal.as_mut().expect("prices"));
+    rating.sold.as_mut().expect("a price").first_rate = "0.5".parse().ok();
+    rating.sold.as_mut().expect("a price").origin_class = Some(schema::qualifier::ZoneOrBandName::of("eea"));
+    rating.bought.as_mut().expect("a cost").rounding.seconds = schema::Round::Down;
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    outbox.put_closed(&row).expect("kept");
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.put_closed_row(&row).expect("kept");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let written = all(dir.path()).remove(0);
     for (column, value) in [
         ("sell_amount", "0.500000"),

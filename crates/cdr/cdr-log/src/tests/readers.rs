@@ -9,8 +9,9 @@ const OTHER_READER: &str = "other";
 
 /// The calls of the rows that this reader gets now, as it would store them elsewhere.
 fn read(outbox: &Outbox, reader: &mut ReaderCursor, limit: usize) -> Vec<u64> {
-    let (bound, mut calls) = (outbox.visible(true).expect("there"), Vec::new());
-    let read = outbox.read(reader, bound, |row| {
+    let bound = outbox.first_invisible_row(true).expect("there");
+    let mut calls = Vec::new();
+    let read = outbox.read_finished_rows(reader, bound, |row| {
         let fits = calls.len() < limit;
         calls.extend(fits.then(|| row.decode().expect("a row").row.call.call));
         fits
@@ -20,7 +21,7 @@ fn read(outbox: &Outbox, reader: &mut ReaderCursor, limit: usize) -> Vec<u64> {
 }
 
 fn pass(outbox: &Outbox, next: u64) {
-    outbox.state().pass(OTHER_READER, next, KeyValueBatch::default()).expect("kept");
+    outbox.lock_state().store_reader_cursor(OTHER_READER, next, KeyValueBatch::default()).expect("kept");
 }
 
 fn in_memory(dir: &Path, memory: &MemoryFolder) -> Outbox {
@@ -30,52 +31,54 @@ fn in_memory(dir: &Path, memory: &MemoryFolder) -> Outbox {
 /// A hundred calls, their file, and whatever can go.
 fn round(outbox: &Outbox, round: u64) {
     for call in round * 100..(round + 1) * 100 {
-        outbox.put_closed(&row(call, 1)).expect("kept");
+        outbox.put_closed_row(&row(call, 1)).expect("kept");
     }
-    assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 100);
-    outbox.settle(&mut ExportThrottle::unthrottled());
+    assert_eq!(outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), 100);
+    outbox.remove_obsolete_segments(&mut ExportThrottle::unthrottled());
 }
 
 #[test]
 fn stopped_reader_catches_up_and_blocks_no_other() {
-    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
     let outbox = in_memory(dir.path(), &memory);
     pass(&outbox, 0);
     (0..6).for_each(|number| round(&outbox, number));
-    assert_eq!((outbox.pending(), all(dir.path()).len()), (0, 600));
-    assert!(memory.lengths().len() > 3, "its rows are kept");
+    assert_eq!((outbox.unexported_row_count(), all(dir.path()).len()), (0, 600));
+    assert!(memory.segment_lengths().len() > 3, "its rows are kept");
     drop(outbox);
     let outbox = in_memory(dir.path(), &memory);
-    let mut reader = ReaderCursor::at(outbox.state().log.cursor(OTHER_READER));
+    let mut reader = ReaderCursor::starting_at(outbox.lock_state().log.reader_cursor(OTHER_READER));
     let mut calls = read(&outbox, &mut reader, 250);
-    pass(&outbox, reader.next());
+    pass(&outbox, reader.next_row_number());
     // It dies, and had read more than it had stored.
     read(&outbox, &mut reader, 70);
     drop(outbox);
     let outbox = in_memory(dir.path(), &memory);
-    let mut reader = ReaderCursor::at(outbox.state().log.cursor(OTHER_READER));
+    let mut reader = ReaderCursor::starting_at(outbox.lock_state().log.reader_cursor(OTHER_READER));
     loop {
         let more = read(&outbox, &mut reader, 99);
         if more.is_empty() {
             break;
         }
         calls.extend(more);
-        pass(&outbox, reader.next());
+        pass(&outbox, reader.next_row_number());
     }
     assert_eq!(calls, (0..600).collect::<Vec<_>>());
-    outbox.settle(&mut ExportThrottle::unthrottled());
-    assert_eq!(memory.lengths().len(), 1, "nobody needs the others any more");
+    outbox.remove_obsolete_segments(&mut ExportThrottle::unthrottled());
+    assert_eq!(memory.segment_lengths().len(), 1, "nobody needs the others any more");
 }
 
 #[test]
 fn disk_space_held_for_an_absent_reader_is_bounded() {
-    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
     let outbox = in_memory(dir.path(), &memory);
     pass(&outbox, 0);
     (0..60).for_each(|number| round(&outbox, number));
-    let bytes: usize = memory.lengths().values().sum();
+    let bytes: usize = memory.segment_lengths().values().sum();
     assert!((1 << 19..1 << 21).contains(&bytes), "{bytes}");
-    let calls = read(&outbox, &mut ReaderCursor::at(0), usize::MAX);
+    let calls = read(&outbox, &mut ReaderCursor::starting_at(0), usize::MAX);
     let first = calls[0];
     assert!(first > 0 && calls == (first..6_000).collect::<Vec<_>>(), "it goes on with the oldest that are there");
 }
@@ -83,28 +86,29 @@ fn disk_space_held_for_an_absent_reader_is_bounded() {
 /// Open rows live on in each new segment, and what is gone does not come back out of an old one.
 #[test]
 fn segments_are_deleted_while_calls_stay_up() {
-    let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
     let outbox = in_memory(dir.path(), &memory);
     for call in 10_000..10_050 {
-        outbox.put_open(&row(call, 1)).expect("kept");
+        outbox.put_open_row(&row(call, 1)).expect("kept");
     }
     (0..10).for_each(|number| round(&outbox, number));
     for call in 10_000..10_025 {
-        outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(call, 1) }).expect("kept");
+        outbox.put_closed_row(&CdrRow { reason: "bye".into(), ..row(call, 1) }).expect("kept");
     }
     (10..20).for_each(|number| {
         for call in number * 100..(number + 1) * 100 {
-            outbox.put_closed(&row(call, 1)).expect("kept");
+            outbox.put_closed_row(&row(call, 1)).expect("kept");
         }
-        outbox.export(ExportThrottle::unthrottled()).expect("exports");
-        outbox.settle(&mut ExportThrottle::unthrottled());
+        outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
+        outbox.remove_obsolete_segments(&mut ExportThrottle::unthrottled());
     });
-    assert!(memory.lengths().len() <= 2, "{:?}", memory.lengths());
+    assert!(memory.segment_lengths().len() <= 2, "{:?}", memory.segment_lengths());
     memory.lose_unsynced();
     drop(outbox);
     let outbox = in_memory(dir.path(), &memory);
     assert_eq!(close_orphans(&outbox), 25);
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let rows = all(dir.path());
     let died = rows.iter().filter(|row| row["reason"] == "process_died").count();
     assert_eq!((rows.len(), died), (2_050, 25));
@@ -130,10 +134,10 @@ fn damage_in_the_middle_of_the_log_is_skipped() {
     let dir = tempfile::tempdir().expect("a folder");
     for calls in [0..10, 10..20_u64] {
         let outbox = Outbox::open(options(dir.path())).expect("opens");
-        calls.for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
-        outbox.force().expect("synced");
+        calls.for_each(|call| outbox.put_closed_row(&row(call, 1)).expect("kept"));
+        outbox.sync_written_entries().expect("synced");
         // The next entry reveals that.
-        outbox.state().beat(Wall(T0)).expect("kept");
+        outbox.lock_state().write_heartbeat(Wall(T0)).expect("kept");
     }
     let path = dir.path().join("outbox/log/000000000001.log");
     let mut bytes = std::fs::read(&path).expect("there");
@@ -141,11 +145,11 @@ fn damage_in_the_middle_of_the_log_is_skipped() {
     bytes[middle] ^= 0x10;
     std::fs::write(&path, &bytes).expect("written");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    outbox.export(ExportThrottle::unthrottled()).expect("exports");
+    outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
     let rows = all(dir.path()).len();
     assert!((13..18).contains(&rows), "{rows}");
     assert_eq!(std::fs::read(path.with_extension("damaged")).expect("kept"), bytes);
-    assert_eq!(outbox.pending(), 0);
+    assert_eq!(outbox.unexported_row_count(), 0);
 }
 
 /// The lost entries had recorded the end of calls.
@@ -154,11 +158,11 @@ fn damaged_log_revives_no_call() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     pass(&outbox, 0);
-    (0..10).for_each(|call| outbox.put_open(&row(call, 1)).expect("kept"));
-    (0..10).for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
-    assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 10);
+    (0..10).for_each(|call| outbox.put_open_row(&row(call, 1)).expect("kept"));
+    (0..10).for_each(|call| outbox.put_closed_row(&row(call, 1)).expect("kept"));
+    assert_eq!(outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), 10);
     drop(outbox);
-    Outbox::open(options(dir.path())).expect("opens").settle(&mut ExportThrottle::unthrottled());
+    Outbox::open(options(dir.path())).expect("opens").remove_obsolete_segments(&mut ExportThrottle::unthrottled());
     let path = dir.path().join("outbox/log/000000000001.log");
     let mut bytes = std::fs::read(&path).expect("the other reader needs it");
     let place = bytes.len() * 6 / 10;
@@ -172,5 +176,5 @@ fn damaged_log_revives_no_call() {
 #[test]
 fn empty_log_has_zero_cursors_and_no_pending_rows() {
     let log = Log::default();
-    assert_eq!((log.cursor(CSV_READER_NAME), log.next_row(), log.pending()), (0, 0, 0));
+    assert_eq!((log.reader_cursor(CSV_READER_NAME), log.next_row_number(), log.unexported_row_count()), (0, 0, 0));
 }

@@ -11,15 +11,15 @@ use std::time::Duration;
 fn calls_begin_and_end_while_a_write_is_stuck() {
     let dir = tempfile::tempdir().expect("a folder");
     let handle = Handle::open(options(dir.path())).expect("opens");
-    let stuck_write = handle.outbox.writer.pause();
+    let stuck_write = handle.outbox.writer.pause_writes();
     let began = std::time::Instant::now();
     for call in 0..1_000 {
-        handle.put(&CdrOperation::Open(Box::new(row(call, 1)))).expect("kept");
-        handle.put(&CdrOperation::Close(Box::new(row(call, 1)))).expect("kept");
+        handle.store_cdr(&CdrOperation::Open(Box::new(row(call, 1)))).expect("kept");
+        handle.store_cdr(&CdrOperation::Close(Box::new(row(call, 1)))).expect("kept");
     }
     assert!(began.elapsed() < Duration::from_secs(8), "each call has waited for the disk");
     drop(stuck_write);
-    assert_eq!(handle.outbox.export(ExportThrottle::unthrottled()).expect("exports"), 1_000);
+    assert_eq!(handle.outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), 1_000);
 }
 
 #[tokio::test(start_paused = true)]
@@ -28,21 +28,21 @@ async fn no_call_is_admitted_from_an_overdue_sync_until_a_timely_one() {
     let memory = MemoryFolder::default();
     let handle = Handle::open(Options { memory: Some(memory.clone()), ..options(dir.path()) }).expect("opens");
     memory.set_stalled(true);
-    handle.put(&CdrOperation::Close(Box::new(row(1, 1)))).expect("kept");
+    handle.store_cdr(&CdrOperation::Close(Box::new(row(1, 1)))).expect("kept");
     let sync = tokio::spawn(sync_and_watch(Arc::clone(&handle.outbox)));
     tokio::time::sleep(Duration::from_millis(1_900)).await;
-    assert!(handle.stores());
+    assert!(handle.can_store_new_call());
     tokio::time::sleep(Duration::from_millis(200)).await;
-    assert!(!handle.stores());
+    assert!(!handle.can_store_new_call());
     memory.set_stalled(false);
     sync.await.expect("ends").expect("ends").expect("synced");
-    assert!(!handle.stores(), "the next sync may be as slow");
+    assert!(!handle.can_store_new_call(), "the next sync may be as slow");
     sync_and_watch(Arc::clone(&handle.outbox)).await.expect("ends").expect("synced");
-    assert!(handle.stores());
+    assert!(handle.can_store_new_call());
     memory.lose_unsynced();
     drop(handle);
     let handle = Handle::open(Options { memory: Some(memory), ..options(dir.path()) }).expect("opens");
-    assert_eq!(handle.pending(), 1);
+    assert_eq!(handle.unexported_row_count(), 1);
 }
 
 #[test]
@@ -51,9 +51,9 @@ fn a_new_replica_gets_the_rows_that_wait_for_the_disk() {
     let memory = MemoryFolder::default();
     let outbox = Outbox::open(Options { memory: Some(memory.clone()), ..options(dir.path()) }).expect("opens");
     memory.set_stalled(true);
-    outbox.put_closed(&row(1, 1)).expect("kept");
-    outbox.begin_copy();
-    let mut state = outbox.state();
-    state.lag.follow();
-    assert_eq!(state.lag.confirmed(), 0, "the row is in the backlog");
+    outbox.put_closed_row(&row(1, 1)).expect("kept");
+    outbox.begin_replica();
+    let mut state = outbox.lock_state();
+    state.backlog.mark_transfer_complete();
+    assert_eq!(state.backlog.first_unreplicated_row(), 0, "the row is in the backlog");
 }

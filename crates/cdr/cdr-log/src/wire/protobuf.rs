@@ -103,7 +103,7 @@ impl WireFormat for TakeoverClaims {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{decode, encode, readable};
+    use super::super::{decode, encode, reencode_for};
     use super::*;
     use proto::BodyEncoding;
 
@@ -130,6 +130,6 @@ mod tests {
     #[test]
     fn a_repeated_message_is_readable_by_a_downgraded_node() {
         let sent = InterNodeMessage::ReplicaPosition { node: 7 }.encode(BodyEncoding::Protobuf);
-        assert_eq!(*readable(&sent, BodyEncoding::Legacy), [1, 2, 7]);
+        assert_eq!(*reencode_for(&sent, BodyEncoding::Legacy), [1, 2, 7]);
     }
 }

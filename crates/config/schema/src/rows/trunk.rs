@@ -114,7 +114,7 @@ table! {
         cps: u32 = CPS_SYNTAX.or(0),
         /// What a node does when it cannot reach the node that coordinates this trunk's limits. `spend` uses the quota
         /// it already holds; `refuse` rejects all calls. With `spend`, a node
-        /// [without quorum](../operate/lose-a-site.md#running-without-quorum) may use at least an equal share of the
+        /// [without quorum](failures.md#running-without-quorum) may use at least an equal share of the
         /// limits.
         #[serde(default)]
         without_leader: WithoutLeader = keyword().or(WithoutLeader::Spend).always_exported(),

@@ -204,7 +204,7 @@ pub(crate) fn run(client: &Client, arguments: &CdrArguments) -> anyhow::Result<E
         (None, Some(_)) => &CARRIER_CDR_COLUMNS,
         (None, None) => &STAFF_CDR_COLUMNS,
     };
-    let columns = export::columns(&Filter { payer, carrier, ..Filter::default() });
+    let columns = export::export_columns(&Filter { payer, carrier, ..Filter::default() });
     // The saved cursor must not pass rows that could not be written.
     let try_print = |line: &str| match print_checked(line) {
         Err(error) if arguments.cursor_file.is_some() => Err(error).context("failed to write the CDRs"),
@@ -502,7 +502,7 @@ mod tests {
 
     #[test]
     fn csv_has_the_columns_of_the_files_in_their_order() {
-        let columns = export::columns(&Filter::default());
+        let columns = export::export_columns(&Filter::default());
         let text = csv(&columns, &[json!({ "call_id": "1.1.a", "reason": "no, thanks", "id": "1.1.a-1" })], true)
             .expect("CSV");
         let lines: Vec<&str> = text.lines().collect();

@@ -15,10 +15,10 @@ pub(super) fn answer(folder: &Path, filter: &Filter, place: Option<&str>) -> any
     let from =
         place.map(|place| place.parse().map_err(|()| anyhow!("{place} is not a valid CDR cursor"))).transpose()?;
     let part = match from.or_else(|| filter.since.as_deref().map(FileCursor::since)) {
-        Some(from) => read::after(folder, &from, filter, PageBudget::UNLIMITED),
-        None => read::newest(folder, filter, PageBudget::UNLIMITED),
+        Some(from) => read::read_page_after(folder, &from, filter, PageBudget::UNLIMITED),
+        None => read::read_newest_page(folder, filter, PageBudget::UNLIMITED),
     };
     let part = part.with_context(unreadable)?;
-    let rows: Vec<_> = part.rows.into_iter().filter_map(|(row, _)| export::row(filter, row)).collect();
+    let rows: Vec<_> = part.rows.into_iter().filter_map(|(row, _)| export::export_row(filter, row)).collect();
     Ok(json!({ "cdrs": rows, "more": part.more, "next": part.end.to_string(), "missing": [] }))
 }

@@ -10,7 +10,8 @@ use supervise::{ActorRunState, SupervisedActorStatus};
 impl Control {
     pub(super) async fn actors_of(&self, node: Option<String>) -> Result<api::Actors, Problem> {
         let Some(node) = node.filter(|node| *node != self.local.name) else { return Ok(self.local.actors().await) };
-        let member = self.parts.cluster.replicated().member_named(&node).cloned().ok_or_else(|| no_node(&node))?;
+        let member =
+            self.parts.cluster.replicated_state().member_named(&node).cloned().ok_or_else(|| no_node(&node))?;
         let read = |answer| if let NodeReply::Actors { actors } = answer { Some(actors) } else { None };
         let actors = self.peers.one(&member, &NodeQuery::Actors, read).await.map_err(|why| {
             Problem::new(503, format!("node `{node}` did not report its actors: {why}"))

@@ -54,7 +54,7 @@ pub(super) struct BackupWorker {
 pub(super) fn service(control: &Arc<Control>, config: Option<&Config>) -> Result<ServiceSpec, (&'static str, String)> {
     let Some(config) = config else { return Ok(substitute::service(control)) };
     let mut worker = BackupWorker::new(control, config, config.destination()?, tokio::runtime::Handle::current());
-    let plan = BackupPlan::new(control.parts.cluster.me(), control.local.name.clone(), config);
+    let plan = BackupPlan::new(control.parts.cluster.own_node_id(), control.local.name.clone(), config);
     control.local.policy.backups.lock().own = Some(plan);
     *control.backup_jobs.lock() = Some(Arc::clone(&worker.jobs));
     worker.expect_backup_after(supervise::now().wall);

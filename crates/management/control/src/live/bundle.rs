@@ -85,7 +85,7 @@ impl Control {
         let read = |reply| if let NodeReply::Diagnostics { text } = reply { Some(text) } else { None };
         let query = NodeQuery::Diagnostics { is_metrics };
         let (own, others) = tokio::join!(self.local.read_diagnostics(is_metrics), self.peers.ask(&query, read));
-        let replicated = self.parts.cluster.replicated();
+        let replicated = self.parts.cluster.replicated_state();
         let mut texts = BTreeMap::from([(self.local.name.clone(), own)]);
         for (id, text) in others.replies {
             texts.extend(replicated.member(id).map(|member| (member.name.to_string(), text)));

@@ -25,7 +25,7 @@ impl LocalResponder {
     pub(super) async fn place_call(&self, request: PlaceCallRequest) -> NodeReply {
         self.parts
             .calls
-            .place(request)
+            .place_call(request)
             .await
             .map_or_else(|| NodeReply::refused(NO_NEW_CALLS_REASON), NodeReply::PlaceCall)
     }
@@ -34,7 +34,7 @@ impl LocalResponder {
         let Some(id) = parse(&request.call) else { return NodeReply::ControlCall(CallControlReply::default()) };
         self.parts
             .calls
-            .control(id, request.action)
+            .control_call(id, request.action)
             .await
             .map_or_else(|| NodeReply::refused(CALL_MOVING_REASON), NodeReply::ControlCall)
     }
@@ -43,7 +43,7 @@ impl LocalResponder {
 impl Control {
     /// An older node could not take such a call over.
     fn require_call_control(&self) -> Result<(), Problem> {
-        let cluster = self.parts.cluster.replicated();
+        let cluster = self.parts.cluster.replicated_state();
         let Some(older) = cluster.members().values().find(|it| it.protocol < CALL_CONTROL_MIN_PROTOCOL) else {
             return Ok(());
         };
@@ -53,13 +53,13 @@ impl Control {
 
     pub(super) async fn place_anywhere(&self, request: PlaceCallRequest) -> Result<CallControlReply, Problem> {
         self.require_call_control()?;
-        if let Some(reply) = self.parts.calls.place(request.clone()).await {
+        if let Some(reply) = self.parts.calls.place_call(request.clone()).await {
             return Ok(reply);
         }
-        let (cluster, question) = (self.parts.cluster.replicated(), NodeQuery::PlaceCall(Box::new(request)));
+        let (cluster, question) = (self.parts.cluster.replicated_state(), NodeQuery::PlaceCall(Box::new(request)));
         let read = |reply| if let NodeReply::PlaceCall(reply) = reply { Some(reply) } else { None };
         for member in cluster.members().values() {
-            if member.id == self.parts.cluster.me() || !member.carries() {
+            if member.id == self.parts.cluster.own_node_id() || !member.carries() {
                 continue;
             }
             match self.peers.one(member, &question, read).await {

@@ -51,15 +51,17 @@ impl Control {
             // A node that responds is up, whatever its last known state.
             *live_status = LiveNodeStatus { down: false, node: Some(node), ..live_status.clone() };
         }
-        live_statuses
-            .insert(cluster.me(), LiveNodeStatus { node: Some(self.local.node().await), ..LiveNodeStatus::default() });
+        live_statuses.insert(
+            cluster.own_node_id(),
+            LiveNodeStatus { node: Some(self.local.node().await), ..LiveNodeStatus::default() },
+        );
         (live_statuses, missing)
     }
 
     /// All nodes, including unresponsive ones.
     pub(super) async fn all_nodes(&self) -> api::Nodes {
         let (live_statuses, missing) = self.live_statuses().await;
-        let replicated = self.parts.cluster.replicated();
+        let replicated = self.parts.cluster.replicated_state();
         let mut nodes: Vec<api::Node> = replicated
             .members()
             .values()
@@ -77,7 +79,7 @@ impl Control {
         let leadership = tables.leadership().borrow().clone();
         let leader = leadership.leader.as_ref().map(|(id, _)| *id).filter(|id| !self.parts.cluster.is_dead(*id));
         let quorum =
-            if leadership.me { tables.leads().await } else { leader.is_some() && !self.parts.cluster.is_alone() };
+            if leadership.me { tables.leads().await } else { leader.is_some() && !self.parts.cluster.is_isolated() };
         let cluster = tables.cluster();
         let name = |id: NodeId| cluster.member(id).map(|member| member.name.to_string());
         let live_status =
@@ -141,7 +143,7 @@ impl Control {
             return Err(Problem::new(409, what).hint("stop it, then ask another node"));
         }
         let owned = tables.cluster().shards().iter().filter(|shard| shard.owner == Some(id)).count();
-        if owned > 0 && self.parts.cluster.is_alone() {
+        if owned > 0 && self.parts.cluster.is_isolated() {
             let what = format!("`{name}` still owns {owned} shards, and without a quorum no node can take them over");
             let hint = "restore the quorum; if all other nodes are permanently lost, run `tandem cluster rescue`";
             return Err(Problem::new(409, what).hint(hint));
@@ -204,7 +206,10 @@ impl Control {
     /// remains. Returns whether the member has answered that it cannot.
     async fn keeps_cdrs(&self, id: NodeId) -> bool {
         let cluster = &self.parts.cluster;
-        if !cluster.is_up(id) || cluster.owns_any(id) || cluster.replicated().member(id).is_some_and(|it| it.witness) {
+        if !cluster.is_up(id)
+            || cluster.owns_any_shard(id)
+            || cluster.replicated_state().member(id).is_some_and(|it| it.witness)
+        {
             return false;
         }
         let answer = exchange(&self.parts, id, &NodeQuery::Leave, CDR_HANDOVER_TIMEOUT).await;

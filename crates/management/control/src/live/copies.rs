@@ -125,10 +125,11 @@ struct ReplicaRepairRound {
 impl ReplicaRepairRound {
     /// `None` on a witness, and while a member runs an older release. `last_seen` has when each node was last a keeper.
     fn begin(control: &Arc<Control>, last_seen: &mut BTreeMap<NodeId, Instant>) -> Option<Self> {
-        let (parts, cluster, now) = (&control.parts, control.parts.cluster.replicated(), Instant::now());
-        let me = cluster.member(parts.cluster.me()).filter(|me| !me.witness && is_supported(&cluster))?;
-        let is_drained =
-            me.liveness == Liveness::Draining && !parts.cluster.owns_any(me.id) && parts.calls.carried() == 0;
+        let (parts, cluster, now) = (&control.parts, control.parts.cluster.replicated_state(), Instant::now());
+        let me = cluster.member(parts.cluster.own_node_id()).filter(|me| !me.witness && is_supported(&cluster))?;
+        let is_drained = me.liveness == Liveness::Draining
+            && !parts.cluster.owns_any_shard(me.id)
+            && parts.calls.active_call_count() == 0;
         let running = keepers(&cluster, me, |node| !parts.cluster.is_dead(node));
         last_seen.extend(running.iter().map(|node| (*node, now)));
         let mut trusted = keepers(&cluster, me, |node| !is_drained || running.contains(&node));
@@ -238,8 +239,8 @@ fn warn(last: &mut Option<Instant>, kind: &str, error: &io::Error) {
 async fn collect(control: &Control, file: &Path) {
     let path = file.to_owned();
     let stored: Option<(String, NodeDataInventories)> = blocking(move || state_file::load(&path)).await;
-    if let Some((_, mut stored)) = stored.filter(|(id, _)| *id == control.parts.cluster.replicated().id) {
-        stored.0.remove(&control.parts.cluster.me());
+    if let Some((_, mut stored)) = stored.filter(|(id, _)| *id == control.parts.cluster.replicated_state().id) {
+        stored.0.remove(&control.parts.cluster.own_node_id());
         stored.0.into_values().for_each(|inventory| control.local.inventories.lock().merge(inventory));
     }
     let mut saved = (BTreeSet::new(), Instant::now());
@@ -247,7 +248,7 @@ async fn collect(control: &Control, file: &Path) {
         sleep(until_tick(INVENTORY_POLL_INTERVAL)).await;
         let running = control.refresh_inventories().await;
         if running != saved.0 || saved.1.elapsed() >= INVENTORY_SAVE_AND_LOG_INTERVAL {
-            let (path, id) = (file.to_owned(), control.parts.cluster.replicated().id.clone());
+            let (path, id) = (file.to_owned(), control.parts.cluster.replicated_state().id.clone());
             let all = control.local.inventories.lock().clone();
             if blocking(move || state_file::save(&path, &(id, all))).await.is_ok() {
                 saved = (running, Instant::now());
@@ -259,7 +260,7 @@ async fn collect(control: &Control, file: &Path) {
 impl Control {
     /// Fetches the other nodes' inventories. Returns the nodes that responded, and this one.
     pub(super) async fn refresh_inventories(&self) -> BTreeSet<NodeId> {
-        let (me, cluster) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let (me, cluster) = (self.parts.cluster.own_node_id(), self.parts.cluster.replicated_state());
         let mut running = BTreeSet::from([me]);
         let of =
             cluster.members().keys().copied().filter(|node| *node != me && !self.parts.cluster.is_up(*node)).collect();
@@ -283,7 +284,7 @@ impl Control {
 
     /// The data that only `member` has, and whether there may be more. Nothing is reported for a cluster of one node.
     pub(super) fn sole_copies(&self, member: &Member, is_running: impl Fn(NodeId) -> bool) -> (Vec<DataCount>, bool) {
-        let cluster = self.parts.cluster.replicated();
+        let cluster = self.parts.cluster.replicated_state();
         if cluster.members().len() < 2 || !is_supported(&cluster) {
             return (Vec::new(), false);
         }
@@ -291,8 +292,9 @@ impl Control {
     }
 
     pub(super) fn copy_samples(&self) -> [MetricSample; STORED_DATA_KINDS.len()] {
-        let (cluster, replicated) = (&self.parts.cluster, self.parts.cluster.replicated());
-        let own = replicated.member(cluster.me()).map(|me| self.sole_copies(me, |node| !cluster.is_dead(node)).0);
+        let (cluster, replicated) = (&self.parts.cluster, self.parts.cluster.replicated_state());
+        let own =
+            replicated.member(cluster.own_node_id()).map(|me| self.sole_copies(me, |node| !cluster.is_dead(node)).0);
         STORED_DATA_KINDS.map(|kind| {
             let items = own.iter().flatten().find(|count| count.kind == kind).map_or(0, |count| count.items);
             MetricSample::new("tandem_sole_copies", &[("kind", kind)], items as f64)

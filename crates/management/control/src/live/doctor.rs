@@ -57,7 +57,7 @@ impl Control {
             self.peers.ask(&query, read_diagnosis),
             self.check_traffic(purpose)
         );
-        let replicated = self.parts.cluster.replicated();
+        let replicated = self.parts.cluster.replicated_state();
         let named = |(id, diagnosis)| Some((replicated.member(id)?.name.to_string(), diagnosis));
         let mut nodes: BTreeMap<String, Diagnosis> = heard.replies.into_iter().filter_map(named).collect();
         nodes.insert(self.local.name.clone(), own);
@@ -140,7 +140,8 @@ impl Control {
 
     /// The findings that need the CDR history.
     async fn check_cdrs(&self, purpose: FindingsPurpose) -> Vec<Finding> {
-        let is_witness = self.parts.cluster.replicated().member(self.parts.cluster.me()).is_some_and(|me| me.witness);
+        let is_witness =
+            self.parts.cluster.replicated_state().member(self.parts.cluster.own_node_id()).is_some_and(|me| me.witness);
         let Some(store) = self.cdr_store().filter(|_| !is_witness) else { return Vec::new() };
         let (view, readings) = (self.parts.tables.view(), Arc::clone(&self.cdr_readings));
         let check = move || {
@@ -235,12 +236,12 @@ impl LocalResponder {
                 let finding = Critical.finding("essential calls", format!("{what} at {}", api::show_time(at)), fix);
                 diagnosis.findings.push(finding.with_start(api::show_time(at)).with_alert("EmergencyCallFailed"));
             }
-            if !parts.cdr.stores() {
+            if !parts.cdr.can_store_new_call() {
                 let what = "the disk is full, failing or too slow, so the node cannot store CDRs and takes no calls";
                 let fix = "free space in `data_dir`, or check its disk; the node returns to service by itself";
                 diagnosis.findings.insert(0, Critical.finding("disk", what, fix).with_alert("CdrNotStoring"));
             }
-            let (replicated, peers) = (parts.cluster.replicated(), parts.cluster.mesh().map(mesh::Handle::peers));
+            let (replicated, peers) = (parts.cluster.replicated_state(), parts.cluster.mesh().map(mesh::Handle::peers));
             let detoured = peers.iter().flatten().filter(|peer| peer.via.is_some());
             for member in detoured.filter_map(|peer| replicated.member(peer.id)) {
                 let what = format!("the node reaches {} only through a third node", member.name);
@@ -258,7 +259,7 @@ impl LocalResponder {
                 let fix = "compare them with `tandem cluster resolve NODE --dry-run`, and keep one; see docs/operate/backup.md";
                 diagnosis.findings.insert(0, Critical.finding("cluster", what, fix));
             }
-            if !replicated.member(parts.cluster.me()).is_some_and(|me| me.witness) {
+            if !replicated.member(parts.cluster.own_node_id()).is_some_and(|me| me.witness) {
                 diagnosis.findings.extend(missing_codecs(&parts.tables.view()));
                 diagnosis.findings.extend(missing_ffmpeg(parts.tables.view().tables()));
                 if let Some(settings) = parts.calls.settings() {

@@ -35,7 +35,7 @@ impl RecordingErasureSweep {
     /// The recordings before `cutoff` have expired.
     pub(super) async fn run_if_due(&mut self, control: &Control, cutoff: Wall) {
         let (redaction, tables) = (control.local.history.redaction(), &control.parts.tables);
-        let Some(store) = control.parts.calls.recordings().filter(|_| redaction.has_erasures()) else { return };
+        let Some(store) = control.parts.calls.recording_storage().filter(|_| redaction.has_erasures()) else { return };
         let deletes = tables.view().tables().storages().values().any(|row| row.delete_erased_recordings);
         if self.swept_for != (redaction.checksum(), deletes) {
             (self.swept_for, self.pause) = ((redaction.checksum(), deletes), Duration::ZERO);

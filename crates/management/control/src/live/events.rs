@@ -24,7 +24,7 @@ pub(super) fn open(
     history: cdr_store::History,
     policy: Arc<StoragePolicy>,
 ) -> Result<Arc<Events>, events::Error> {
-    let parts = Arc::clone(node.parts());
+    let parts = Arc::clone(node.components());
     let needs_reports = Arc::clone(&parts.feed.is_on);
     let members = EventLogClusterAdapter { peers: Peers::new(Arc::clone(&parts)), parts, history, policy };
     Events::open(storage, needs_reports, Box::new(members))
@@ -42,7 +42,7 @@ pub(super) fn services(control: &Arc<Control>) -> [ServiceSpec; 3] {
 /// Whether this node reports the events that concern the whole cluster. The node that owns the first shard has that
 /// role.
 pub(super) fn reports_for_cluster(parts: &Components) -> bool {
-    parts.cluster.acts_for(0, supervise::now().mono)
+    parts.cluster.may_serve_shard(0, supervise::now().mono)
 }
 
 struct EventLogClusterAdapter {
@@ -54,7 +54,7 @@ struct EventLogClusterAdapter {
 
 impl events::ClusterAccess for EventLogClusterAdapter {
     fn peers(&self) -> Vec<u64> {
-        let (me, replicated) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let (me, replicated) = (self.parts.cluster.own_node_id(), self.parts.cluster.replicated_state());
         let others = replicated
             .members()
             .values()
@@ -64,7 +64,7 @@ impl events::ClusterAccess for EventLogClusterAdapter {
 
     fn ask(&self, node: u64, request: Request) -> BoxFuture<'_, Option<ReplicationReply>> {
         Box::pin(async move {
-            let member = self.parts.cluster.replicated().member(node)?.clone();
+            let member = self.parts.cluster.replicated_state().member(node)?.clone();
             let read = |answer| if let NodeReply::Events { reply } = answer { Some(reply) } else { None };
             let timeout = request.wait() + PEER_REPLY_TIMEOUT;
             let question = NodeQuery::Events { request };
@@ -85,11 +85,11 @@ impl events::ClusterAccess for EventLogClusterAdapter {
     }
 
     fn is_isolated(&self) -> bool {
-        self.parts.cluster.is_alone()
+        self.parts.cluster.is_isolated()
     }
 
     fn delivers(&self, webhook: &str) -> bool {
-        self.parts.cluster.acts_for(placement::shard_of(webhook), supervise::now().mono)
+        self.parts.cluster.may_serve_shard(placement::shard_of(webhook), supervise::now().mono)
     }
 }
 

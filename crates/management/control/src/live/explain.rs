@@ -165,14 +165,14 @@ impl TraceRenderer<'_> {
 
     fn media(&self, stats: &MediaStats) -> [api::MediaSide; 2] {
         [MediaSide::A, MediaSide::B].map(|side| {
-            let leg = stats.side(side);
+            let leg = stats.side_stats(side);
             api::MediaSide {
                 node: self.node.to_owned(),
                 side: side_word(side).to_owned(),
                 packets: leg.packets,
                 lost: leg.lost,
                 jitter_ms: rounded(leg.jitter_ms),
-                mos: rounded(stats.mos(side)),
+                mos: rounded(stats.mos_including_gaps(side)),
                 payload_type: leg.payload_type,
                 silent_ms: leg.silent_ms.into(),
                 downstream_loss_percent: leg.downstream_loss_percent.map(rounded),

@@ -46,7 +46,7 @@ pub(super) fn services(control: &Arc<Control>) -> [ServiceSpec; 3] {
             let (control, meter, backlog) = &mut *state;
             control.meter_calls(meter, backlog).await;
         })
-        .with_queue(move || parts.fraud.queued() as u64),
+        .with_queue(move || parts.fraud.queued_count() as u64),
         ServiceSpec::new("fraud_detector", Arc::clone(control), |control| async move { control.detect_fraud().await }),
         ServiceSpec::new("fraud_history", Arc::clone(control), |control| async move { control.keep_histories().await }),
     ]
@@ -57,8 +57,8 @@ impl Control {
         let (mut ticks, parts) = (ticks(FRAUD_METER_INTERVAL), &self.parts);
         loop {
             ticks.tick().await;
-            backlog.process(|| parts.fraud.take(), |(at, leg, observation)| meter.observe(at, leg, observation));
-            meter.retain(|call| parts.calls.is_here(call));
+            backlog.process(|| parts.fraud.take_events(), |(at, leg, observation)| meter.observe(at, leg, observation));
+            meter.retain(|call| parts.calls.controls_call(call));
             let view = parts.tables.view();
             for (call, _) in meter.legs().filter(|(_, leg)| view.blocks().ends(view.tables(), leg)) {
                 parts.calls.end_for_fraud(call);
@@ -70,7 +70,7 @@ impl Control {
     }
 
     async fn send_activity(&self, activity: Vec<AccountActivityReport>) {
-        let question = NodeQuery::Fraud { node: self.parts.cluster.me(), activity };
+        let question = NodeQuery::Fraud { node: self.parts.cluster.own_node_id(), activity };
         let read = |answer: NodeReply| (answer == NodeReply::Fraud).then_some(());
         tokio::join!(self.local.answer(question.clone()), self.peers.ask(&question, read));
     }

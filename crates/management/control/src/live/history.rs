@@ -32,11 +32,11 @@ struct CdrHistoryClusterAdapter {
 
 impl cdr_store::ClusterAccess for CdrHistoryClusterAdapter {
     fn me(&self) -> u64 {
-        self.parts.cluster.me()
+        self.parts.cluster.own_node_id()
     }
 
     fn members(&self) -> Vec<ClusterMember> {
-        let (me, replicated) = (self.me(), self.parts.cluster.replicated());
+        let (me, replicated) = (self.me(), self.parts.cluster.replicated_state());
         let Some(mesh) = self.parts.cluster.mesh() else {
             return vec![ClusterMember { id: me, site: self.site.clone(), has_history: true, is_down: false }];
         };
@@ -101,17 +101,18 @@ pub(super) fn services(control: &Control, file_every: Duration) -> Result<Vec<Se
     }
     let interval = (file_every / 2).min(Duration::from_millis(500));
     let options = SinkFeedOptions { name: EMBEDDED_STORE_SINK_NAME.to_owned(), batch_rows: 2_000, interval };
-    let (writer, feed) = log.feed(options, Box::new(history.clone()))?;
+    let (writer, feed) = log.sink_feed_service(options, Box::new(history.clone()))?;
     let index: Arc<dyn cdr::CallIndex> = Arc::new(history.clone());
-    log.merge_with(&index);
+    log.set_history(&index);
     let (parts, runtime) = (Arc::clone(&control.parts), tokio::runtime::Handle::current());
     let merge = Box::new(move |rows| {
         let (parts, index) = (Arc::clone(&parts), Arc::clone(&index));
-        let merged = runtime.spawn(async move { parts.cdr.import(&*parts.calls, index, rows).await });
+        let merged = runtime.spawn(async move { parts.cdr.import_rows(&*parts.calls, index, rows).await });
         let merged = supervise::wait_for(CDR_IMPORT_BATCH_TIMEOUT, merged).and_then(Result::ok);
         merged.unwrap_or_else(|| Err("the import timed out".to_owned())).map_err(cdr::Error::Unavailable)
     });
-    let files = CsvFiles { node: control.local.name.clone(), merge, folder: log.folder(), escape: cdr_log::csv_cell };
+    let files =
+        CsvFiles { node: control.local.name.clone(), merge, folder: log.csv_directory(), escape: cdr_log::csv_cell };
     let jobs = history.jobs(files, move || feed.complete_until()).map(|(name, job)| ServiceSpec::repeating(name, job));
     Ok(jobs.into_iter().chain([writer]).collect())
 }

@@ -84,7 +84,7 @@ impl LocalResponder {
     ) -> Self {
         let options = node.options();
         Self {
-            parts: Arc::clone(node.parts()),
+            parts: Arc::clone(node.components()),
             machine,
             events,
             history,
@@ -152,18 +152,19 @@ impl LocalResponder {
             }
             NodeQuery::ReplayRejected { sink, skip } => self.replay_rejected(&sink, skip).await,
             NodeQuery::Settings => NodeReply::Settings(self.policy.settings()),
-            NodeQuery::Posted => {
-                NodeReply::Posted { written: self.parts.cdr.next_row(), posted: self.parts.cdr.posted() }
-            }
+            NodeQuery::Posted => NodeReply::Posted {
+                written: self.parts.cdr.next_row_number(),
+                posted: self.parts.cdr.first_unposted_row(),
+            },
             NodeQuery::Inventories { of } => NodeReply::Inventories { inventories: self.inventories_with(of) },
             NodeQuery::RecordingDigests { calls } => recording_disk::digests(&self.parts, calls).await,
             NodeQuery::Mirror(update) => self.update_mirror(update).await,
-            NodeQuery::Leave => NodeReply::Leave { ready: self.parts.cdr.hand_over().await },
+            NodeQuery::Leave => NodeReply::Leave { ready: self.parts.cdr.prepare_for_removal().await },
             NodeQuery::Trunks { after } => NodeReply::Trunks(self.trunks(after.as_deref())),
             NodeQuery::Registrations { account, after, limit } => {
                 NodeReply::Registrations(self.registrations(account, after, limit).await)
             }
-            NodeQuery::Unregister { aor } => match self.parts.registrations.unregister(&aor).await {
+            NodeQuery::Unregister { aor } => match self.parts.registrations.remove_bindings(&aor).await {
                 Some(found) => NodeReply::Unregistered { found },
                 None => NodeReply::refused("does not hold the registration at the moment"),
             },
@@ -181,8 +182,8 @@ impl LocalResponder {
 
     /// Changes this node's own inventory.
     pub(super) fn change_inventory(&self, change: impl FnOnce(&mut NodeDataInventory)) {
-        let me = self.parts.cluster.me();
-        let incarnation = self.parts.cluster.replicated().member(me).map_or(0, |member| member.incarnation);
+        let me = self.parts.cluster.own_node_id();
+        let incarnation = self.parts.cluster.replicated_state().member(me).map_or(0, |member| member.incarnation);
         let mut known = self.inventories.lock();
         let own = known.0.entry(me).or_default();
         (own.node, own.incarnation, own.sequence) = (me, incarnation, own.sequence + 1);
@@ -190,13 +191,13 @@ impl LocalResponder {
     }
 
     fn inventories_with(&self, others: Vec<u64>) -> Vec<NodeDataInventory> {
-        let (me, known) = (self.parts.cluster.me(), self.inventories.lock());
+        let (me, known) = (self.parts.cluster.own_node_id(), self.inventories.lock());
         others.into_iter().chain([me]).filter_map(|node| known.0.get(&node).cloned()).collect()
     }
 
     async fn update_mirror(&self, update: CsvMirrorUpdate) -> NodeReply {
         let mirrors = Arc::clone(&self.mirrors);
-        match blocking(move || mirrors.apply(&update)).await {
+        match blocking(move || mirrors.apply_update(&update)).await {
             Ok(newest) => NodeReply::Mirror { newest },
             Err(error) => NodeReply::refused(&format!("cannot store copies of CDR files: {error}")),
         }
@@ -206,13 +207,13 @@ impl LocalResponder {
     pub(super) async fn node(&self) -> api::Node {
         let parts = &self.parts;
         let registrations = Some(self.addresses().await);
-        let replicated = parts.cluster.replicated();
+        let replicated = parts.cluster.replicated_state();
         let draining =
-            replicated.member(parts.cluster.me()).is_some_and(|member| member.liveness == Liveness::Draining);
+            replicated.member(parts.cluster.own_node_id()).is_some_and(|member| member.liveness == Liveness::Draining);
         let millis = |left: Duration| u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
         // Count this node's own calls first, so that one that moves in between is counted twice rather than missed.
-        let calls = parts.calls.carried() as u64;
-        let dependent_calls = if draining { parts.calls.dependents().await } else { None };
+        let calls = parts.calls.active_call_count() as u64;
+        let dependent_calls = if draining { parts.calls.count_dependent_calls().await } else { None };
         api::Node {
             name: self.name.clone(),
             site: self.site.clone(),
@@ -220,7 +221,7 @@ impl LocalResponder {
             uplink_lost: parts.cluster.has_lost_uplink(),
             calls: Some(calls),
             dependent_calls,
-            unmovable_calls: draining.then(|| parts.calls.unmovable() as u64),
+            unmovable_calls: draining.then(|| parts.calls.unmovable_call_count() as u64),
             registrations,
             relay_sessions: Some(parts.relay.gauges().sessions),
             revision: Some(parts.tables.revision()),
@@ -235,7 +236,7 @@ impl LocalResponder {
     async fn unbilled(&self, accounts: Vec<String>) -> BTreeMap<String, i64> {
         let parts = Arc::clone(&self.parts);
         let asked: BTreeSet<String> = accounts.into_iter().collect();
-        let costs = blocking(move || parts.calls.unbilled()).await.into_iter();
+        let costs = blocking(move || parts.calls.unbilled_cost_by_payer()).await.into_iter();
         costs
             .filter(|(account, _)| asked.contains(&**account))
             .map(|(account, cost)| (account.to_string(), cost.0))
@@ -252,7 +253,7 @@ impl LocalResponder {
             return count;
         }
         let parts = Arc::clone(&self.parts);
-        let count = blocking(move || parts.contacts.count(parts.cluster.owned()) as u64).await;
+        let count = blocking(move || parts.contacts.count_aors(parts.cluster.owned_shard_filter()) as u64).await;
         *last = Some((Instant::now(), count));
         count
     }
@@ -276,7 +277,7 @@ impl LocalResponder {
                 break;
             }
             let shown = join_all(
-                some.iter().map(|id| tokio::time::timeout(CALL_STATUS_TIMEOUT, self.parts.calls.show_one(*id))),
+                some.iter().map(|id| tokio::time::timeout(CALL_STATUS_TIMEOUT, self.parts.calls.find_summary(*id))),
             );
             for summary in shown.await.into_iter().filter_map(|shown| shown.ok().flatten()) {
                 let passes = |trunk: &str| *summary.ingress_trunk == *trunk || *summary.egress_trunk == *trunk;
@@ -309,13 +310,15 @@ impl LocalResponder {
         let filter = read::Filter { since, until, trunk, account, payer, carrier, number, failed, limit };
         let (records, mirrors) = (self.parts.cdr.clone(), Arc::clone(&self.mirrors));
         let look = move || {
-            let folder = series.as_ref().map_or_else(|| Ok(records.folder()), |series| mirrors.folder(series))?;
+            let folder = series
+                .as_ref()
+                .map_or_else(|| Ok(records.csv_directory()), |series| mirrors.mirror_directory(series))?;
             let part = match after.or_else(|| filter.since.as_deref().map(FileCursor::since)) {
-                Some(from) => read::after(&folder, &from, &filter, CDR_PAGE_BUDGET)?,
-                None => read::newest(&folder, &filter, NEWEST_CDRS_BUDGET)?,
+                Some(from) => read::read_page_after(&folder, &from, &filter, CDR_PAGE_BUDGET)?,
+                None => read::read_newest_page(&folder, &filter, NEWEST_CDRS_BUDGET)?,
             };
             let collected = match series {
-                Some(_) => read::oldest(&folder)?.filter(|(_, first)| *first > 0).map(|(time, _)| time),
+                Some(_) => read::find_oldest_file(&folder)?.filter(|(_, first)| *first > 0).map(|(time, _)| time),
                 None => records.collected_before(),
             };
             Ok::<_, std::io::Error>((part, collected))
@@ -339,7 +342,7 @@ impl LocalResponder {
     /// This node's part of a call that is live here, ended here or has moved away.
     pub(super) async fn call(&self, id: &str, messages: bool) -> Option<api::Call> {
         let id = parse(id)?;
-        match self.part_of_call(id, self.parts.calls.show_one(id).await, messages) {
+        match self.part_of_call(id, self.parts.calls.find_summary(id).await, messages) {
             Some(call) => Some(call),
             None => self.saved_call(id, messages).await,
         }
@@ -354,11 +357,11 @@ impl LocalResponder {
     ) -> Option<api::Call> {
         let parts = &self.parts;
         let mut visits = parts.traces.ended(id);
-        visits.extend(parts.calls.ladder(id));
+        visits.extend(parts.calls.find_sip_trace(id));
         if summary.is_none() && visits.is_empty() {
             return None;
         }
-        let replicated = parts.cluster.replicated();
+        let replicated = parts.cluster.replicated_state();
         let name = |node| match replicated.member(node) {
             Some(member) => member.name.to_string(),
             None => format!("node {node}"),
@@ -391,7 +394,7 @@ impl LocalResponder {
     }
 
     pub(super) fn hangup(&self, id: &str) -> bool {
-        parse(id).is_some_and(|id| self.parts.calls.hangup(id, "operator"))
+        parse(id).is_some_and(|id| self.parts.calls.hang_up_call(id, "operator"))
     }
 
     fn row(&self, summary: &call::LiveCallSummary) -> api::Call {
@@ -429,7 +432,7 @@ impl LocalResponder {
 
     fn trunks(&self, after: Option<&str>) -> Page<api::Trunk> {
         let view = self.parts.tables.view();
-        let standings = self.parts.trunks.standings(&view).into_iter();
+        let standings = self.parts.trunks.list_statuses(&view).into_iter();
         let mut rejected = super::traffic::rejected_by_trunk(&self.parts, &view);
         let rows = standings.filter(|one| after.is_none_or(|after| *one.name > *after)).map(|one| {
             let account = view.limited(&one.name).and_then(|trunk| trunk.account.as_ref().map(ToString::to_string));
@@ -485,7 +488,7 @@ impl LocalResponder {
         let (parts, most) = (Arc::clone(&self.parts), limit.min(MAX_EXAMINED_AORS_PER_PAGE));
         let view = parts.tables.view();
         let look = move || {
-            let (contacts, owned) = (&parts.contacts, parts.cluster.owned());
+            let (contacts, owned) = (&parts.contacts, parts.cluster.owned_shard_filter());
             let view = parts.tables.view();
             let matches = |aor: &str| account.is_none() || account_of(&view, aor) == account.as_deref();
             contacts.list_matching(after.as_deref(), most, supervise::now(), owned, matches)
@@ -519,7 +522,7 @@ impl LocalResponder {
     fn registered(&self, mut aors: Vec<String>) -> Vec<String> {
         let now = supervise::now();
         aors.truncate(MAX_AORS_PER_QUERY);
-        aors.retain(|aor| !self.parts.contacts.hops(aor, now).is_empty());
+        aors.retain(|aor| !self.parts.contacts.next_hops(aor, now).is_empty());
         aors
     }
 }
@@ -545,11 +548,11 @@ fn seconds_since(then: primitives::clock::Wall) -> u64 {
 
 /// The sorted call IDs above `after`, and whether there are more.
 fn ids_after(parts: &Components, after: Option<CallId>) -> (Vec<CallId>, bool) {
-    let all = parts.calls.directory.some(usize::MAX);
+    let all = parts.calls.directory.list_up_to(usize::MAX);
     let mut ids: Vec<CallId> = all
         .into_iter()
         .map(|(id, _)| id)
-        .chain(parts.calls.undecided())
+        .chain(parts.calls.list_undecided_calls())
         .filter(|id| after.is_none_or(|after| *id > after))
         .collect();
     ids.sort_unstable();

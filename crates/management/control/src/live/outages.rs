@@ -56,7 +56,7 @@ impl Control {
                 outages.pending.lock().insert(span);
             }
             if ended.is_some() || tick.is_multiple_of(UPTIME_SAVE_INTERVAL_SECONDS) {
-                outages.expire(supervise::now().wall);
+                outages.forget_old_failures(supervise::now().wall);
                 save.notify_one();
             }
             replicate.notify_one();
@@ -67,7 +67,7 @@ impl Control {
     /// have.
     fn record_overload(&self, earlier: &BTreeMap<Subject, Wall>, now: Wall) -> BTreeMap<Subject, Wall> {
         let mut current = BTreeMap::new();
-        for subject in self.parts.calls.overloaded() {
+        for subject in self.parts.calls.list_overload_victims() {
             let since = earlier.get(&subject).copied().unwrap_or_else(|| Wall(now.0.saturating_sub(1_000)));
             let span = Span { subject, condition: ServiceCondition::Overloaded, since, until: Some(now) };
             self.parts.trunks.outages.pending.lock().insert(&span);

@@ -136,7 +136,7 @@ impl Peers {
 
     /// The other nodes that a query applies to, sorted by name.
     fn asked(&self, question: &NodeQuery) -> Vec<Member> {
-        let (me, replicated) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let (me, replicated) = (self.parts.cluster.own_node_id(), self.parts.cluster.replicated_state());
         let others = replicated.members().values().filter(|member| member.id != me);
         let mut others: Vec<Member> = others.filter(|member| concerns(question, member)).cloned().collect();
         others.sort_by(|one, other| one.name.cmp(&other.name));

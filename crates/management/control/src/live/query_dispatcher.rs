@@ -65,7 +65,7 @@ impl<R: QueryResponder> QueryDispatcher<R> {
 }
 
 impl<R: QueryResponder> NodeQueryHandler for QueryDispatcher<R> {
-    fn call(&self, method: GrpcMethod, request: Bytes, reply: RpcReplySender) {
+    fn handle_rpc(&self, method: GrpcMethod, request: Bytes, reply: RpcReplySender) {
         let Some(permit) = acquire(&self.permits[&method]) else {
             return respond(reply, NodeReply::refused(TOO_MANY_QUERIES_REASON));
         };
@@ -148,7 +148,7 @@ mod tests {
             return Box::pin(async move { answer.await.unwrap() });
         }
         let (request, (reply, result)) = (question.into_message().unwrap(), oneshot::channel());
-        node.call(request.method(), request.encode(), reply);
+        node.handle_rpc(request.method(), request.encode(), reply);
         Box::pin(async move {
             match result.await.unwrap() {
                 Ok(reply) => NodeReply::decode(request.method(), reply).unwrap(),
@@ -187,7 +187,7 @@ mod tests {
     #[tokio::test]
     async fn a_malformed_request_is_rejected() {
         let (reply, result) = oneshot::channel();
-        QueryDispatcher::new(Arc::new(StalledDisk(Semaphore::new(0)))).call(
+        QueryDispatcher::new(Arc::new(StalledDisk(Semaphore::new(0)))).handle_rpc(
             GrpcMethod::HangUp,
             "rubbish".into(),
             reply,

@@ -49,7 +49,7 @@ pub(super) async fn write(parts: &Components, call: String, name: &str, content:
 /// The store that has the recording or voicemail with this key.
 fn store<'p>(parts: &'p Components, key: &str) -> io::Result<&'p Arc<Store>> {
     let is_voicemail = mailboxes::call_of(key).is_some();
-    let store = if is_voicemail { parts.calls.voicemail().store.get() } else { parts.calls.recordings() };
+    let store = if is_voicemail { parts.calls.voicemail().store.get() } else { parts.calls.recording_storage() };
     store.ok_or_else(|| io::Error::other("it is starting"))
 }
 

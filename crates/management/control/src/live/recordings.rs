@@ -36,7 +36,7 @@ impl Control {
         data_dir: &Path,
     ) -> Result<ServiceSpec, (&'static str, String)> {
         let store = Store::new(config, data_dir, self.copier())?;
-        self.parts.calls.record_to(Arc::clone(&store));
+        self.parts.calls.set_recording_storage(Arc::clone(&store));
         Ok(ServiceSpec::new("recordings", store, |store| Arc::clone(&store).maintain()))
     }
 
@@ -68,7 +68,7 @@ impl Control {
 
     /// Lists a call's objects on all nodes and in the bucket.
     pub(super) async fn locate_recording(&self, call: &str) -> Result<Option<Recording>, Problem> {
-        let (Some(id), Some(store)) = (parse(call), self.parts.calls.recordings()) else { return Ok(None) };
+        let (Some(id), Some(store)) = (parse(call), self.parts.calls.recording_storage()) else { return Ok(None) };
         let call = id.to_string();
         // The disks first, because objects move from there to the bucket.
         let (mut holders, mut missing) = self.holders(&call).await?;
@@ -107,7 +107,7 @@ impl Control {
         let failure = |what: String| {
             Problem::new(503, format!("the recording is not deleted everywhere: {what}")).hint("try again")
         };
-        let store = self.parts.calls.recordings().ok_or_else(|| failure("the node is starting".to_owned()))?;
+        let store = self.parts.calls.recording_storage().ok_or_else(|| failure("the node is starting".to_owned()))?;
         if schema::VersionGate::from(&self.parts.tables.cluster()).has("delete_recordings") {
             return Err(Problem::new(409, "a node of an older release cannot delete recordings")
                 .hint("upgrade all nodes first"));
@@ -117,8 +117,8 @@ impl Control {
         store.mark_in_bucket(mark.clone()).await.map_err(|error| failure(format!("bucket: {error}")))?;
         let question = NodeQuery::StoreRecording { call, name: name.to_string(), content: Bytes::new() };
         for node in nodes {
-            let Some(member) = self.parts.cluster.replicated().member(node).cloned() else { continue };
-            let is_stored = if node == self.parts.cluster.me() {
+            let Some(member) = self.parts.cluster.replicated_state().member(node).cloned() else { continue };
+            let is_stored = if node == self.parts.cluster.own_node_id() {
                 store.put_here(mark.clone()).await.is_ok()
             } else {
                 self.peers
@@ -154,8 +154,9 @@ impl Control {
 
 /// Stores an object on another node, in another site if possible. All objects of a call prefer the same node.
 async fn copy(parts: Arc<Components>, site: &str, StoredObject { call, name, content }: StoredObject) -> Option<bool> {
-    let replicated = parts.cluster.replicated();
-    let others = replicated.members().values().filter(|member| member.id != parts.cluster.me() && !member.witness);
+    let replicated = parts.cluster.replicated_state();
+    let others =
+        replicated.members().values().filter(|member| member.id != parts.cluster.own_node_id() && !member.witness);
     let mut others: Vec<Member> = others.cloned().collect();
     let first = parse(mailboxes::call_of(&call).unwrap_or(&call))?.call.checked_rem(others.len() as u64)?;
     others.rotate_left(first as usize);
@@ -183,7 +184,8 @@ pub(super) async fn fetch(
     let question = NodeQuery::ReadRecording { call: call.clone(), name: name.to_string() };
     let read = |reply| if let NodeReply::ReadRecording { content } = reply { Some(content) } else { None };
     for node in nodes {
-        let member = parts.cluster.replicated().member(node).cloned().filter(|_| node != parts.cluster.me());
+        let member =
+            parts.cluster.replicated_state().member(node).cloned().filter(|_| node != parts.cluster.own_node_id());
         let content = match member {
             Some(member) => Peers::new(Arc::clone(&parts)).one(&member, &question, read).await.ok(),
             None => store.get_here(call.clone(), name.clone()).await.ok(),

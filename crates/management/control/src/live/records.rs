@@ -51,7 +51,7 @@ impl ClusterCdrCursor {
             return None;
         }
         self.places.remove(RESTORE_CURSOR_KEY);
-        let reached = self.places.values().min().unwrap_or(&self.begun).max(&self.begun).time();
+        let reached = self.places.values().min().unwrap_or(&self.begun).max(&self.begun).file_time();
         self.places.insert(RESTORE_CURSOR_KEY.to_owned(), restored);
         reached
     }
@@ -95,7 +95,7 @@ impl Control {
         for source in &sources {
             // A mirror continues where its writer was read last.
             if source.is_mirror {
-                let place = cursor.places.get(mirror::writer(&source.name)).unwrap_or(&cursor.begun).clone();
+                let place = cursor.places.get(mirror::writer_of_series(&source.name)).unwrap_or(&cursor.begun).clone();
                 cursor.places.entry(source.name.clone()).or_insert(place);
             }
             let after = known.is_some().then(|| cursor.places.get(&source.name).unwrap_or(&cursor.begun).to_string());
@@ -126,7 +126,7 @@ impl Control {
                 recorded.row.take().and_then(|row| super::erasure::file_row(&redaction, filter.number.as_deref(), row));
             recorded.row = row.and_then(|row| match &parties.account {
                 Some(account) if filter.customer_view => export::customer_row(account, row),
-                Some(_) | None => export::row(&parties, row),
+                Some(_) | None => export::export_row(&parties, row),
             });
         }
         let collected =
@@ -142,7 +142,7 @@ impl Control {
 
     /// This node, the other members, and the best mirror of each node that is gone.
     fn cdr_sources(&self) -> Vec<CdrSeriesSource> {
-        let (me, cluster) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let (me, cluster) = (self.parts.cluster.own_node_id(), self.parts.cluster.replicated_state());
         let mut sources = vec![CdrSeriesSource { name: self.local.name.clone(), is_mirror: false, node: None }];
         for member in cluster.members().values().filter(|member| member.id != me && !member.witness) {
             sources.push(CdrSeriesSource {

@@ -208,7 +208,7 @@ async fn until_posted(control: &Control) {
         let read =
             |answer| if let NodeReply::Posted { written, posted } = answer { Some((written, posted)) } else { None };
         let mut heard = control.peers.ask(&NodeQuery::Posted, read).await;
-        heard.replies.push((control.parts.cluster.me(), (log.next_row(), log.posted())));
+        heard.replies.push((control.parts.cluster.own_node_id(), (log.next_row_number(), log.first_unposted_row())));
         heard.replies.retain(|(node, (written, posted))| *posted < *goals.entry(*node).or_insert(*written));
         if heard.replies.is_empty() && heard.missing.is_empty() {
             return;

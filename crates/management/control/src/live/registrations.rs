@@ -45,12 +45,12 @@ impl Control {
         let Some(aor) = self.aor(party) else { return Ok(false) };
         let failed =
             |why: &str| Problem::new(503, format!("the registration was not removed: {why}")).hint("try again");
-        let replicated = self.parts.cluster.replicated();
+        let replicated = self.parts.cluster.replicated_state();
         let owner = self.holder(&aor).and_then(|node| replicated.member(node)).cloned();
         let owner = owner.ok_or_else(|| failed("no node is responsible for it at the moment"))?;
         let read = |reply| if let NodeReply::Unregistered { found } = reply { Some(found) } else { None };
         let question = NodeQuery::Unregister { aor };
-        let found = match owner.id == self.parts.cluster.me() {
+        let found = match owner.id == self.parts.cluster.own_node_id() {
             true => read(self.local.answer(question).await).ok_or_else(|| "does not hold it at the moment".to_owned()),
             false => self.peers.one(&owner, &question, read).await,
         };
@@ -59,7 +59,7 @@ impl Control {
 
     /// The node to query for an AoR: the shard's owner, or else its standby.
     fn holder(&self, aor: &str) -> Option<NodeId> {
-        let (cluster, replicated) = (&self.parts.cluster, self.parts.cluster.replicated());
+        let (cluster, replicated) = (&self.parts.cluster, self.parts.cluster.replicated_state());
         let shard = replicated.shard(shard_of(aor));
         let up = |node: &NodeId| cluster.is_up(*node);
         shard.owner.filter(up).or_else(|| shard.backup.filter(up))
@@ -71,10 +71,10 @@ impl Control {
         let mut found = HashSet::new();
         for some in aors.chunks(MAX_AORS_PER_QUERY) {
             let question = NodeQuery::Registered { aors: some.to_vec() };
-            let replies = if node == self.parts.cluster.me() {
+            let replies = if node == self.parts.cluster.own_node_id() {
                 read(self.local.answer(question).await)?
             } else {
-                let member = self.parts.cluster.replicated().member(node)?.clone();
+                let member = self.parts.cluster.replicated_state().member(node)?.clone();
                 self.peers.one(&member, &question, read).await.ok()?
             };
             found.extend(replies);

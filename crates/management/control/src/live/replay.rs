@@ -31,9 +31,9 @@ impl LocalResponder {
     /// Answers [`NodeQuery::ReplayRejected`].
     pub(super) async fn replay_rejected(&self, name: &str, skip: u64) -> NodeReply {
         let Some(sink) = self.sink(name) else { return NodeReply::refused("does not run this sink") };
-        let (file, history) = (self.parts.cdr.rejected(sink.name()), self.history.clone());
+        let (file, history) = (self.parts.cdr.rejected_rows_file(sink.name()), self.history.clone());
         match blocking(move || {
-            file.replay(skip, SINK_REPLAY_STEP_ROWS, |rows| sink.replay(&redacted(&history, rows), false))
+            file.replay_rows(skip, SINK_REPLAY_STEP_ROWS, |rows| sink.replay(&redacted(&history, rows), false))
         })
         .await
         {
@@ -85,7 +85,7 @@ impl Control {
             Problem::parameter("after", "this is not a position in a replay")
                 .hint("use `next` from the previous response")
         })?;
-        let (me, cluster) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let (me, cluster) = (self.parts.cluster.own_node_id(), self.parts.cluster.replicated_state());
         let mut nodes: BTreeSet<u64> =
             cluster.members().values().filter(|it| !it.witness).map(|it| it.id).chain([me]).collect();
         nodes.retain(|node| *node >= from);

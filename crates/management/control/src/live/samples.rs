@@ -9,13 +9,13 @@ use trunk::gateway::GatewayState;
 /// Samples for trunks, gateways, accounts with active calls, other nodes and the relay.
 pub(super) fn of(parts: &Components) -> Vec<MetricSample> {
     let mut all = trunks(parts);
-    let unbilled = parts.calls.unbilled().into_iter().take(MAX_ACCOUNTS_WITH_BALANCE_METRICS);
+    let unbilled = parts.calls.unbilled_cost_by_payer().into_iter().take(MAX_ACCOUNTS_WITH_BALANCE_METRICS);
     all.extend(
         unbilled.map(|(name, cost)| MetricSample::new("tandem_account_unbilled", &[("account", &*name)], units(cost))),
     );
     all.extend(parts.cluster.mesh().into_iter().flat_map(mesh::Handle::peers).flat_map(|peer| peer_of(&peer)));
-    let replicated = parts.cluster.replicated();
-    let is_drained = replicated.member(parts.cluster.me()).is_some_and(|me| me.liveness == Liveness::Draining);
+    let replicated = parts.cluster.replicated_state();
+    let is_drained = replicated.member(parts.cluster.own_node_id()).is_some_and(|me| me.liveness == Liveness::Draining);
     all.push(MetricSample::new("tandem_node_drained", &[], f64::from(u8::from(is_drained))));
     let cpu = parts.relay.gauges().cpu.as_secs_f64();
     all.push(MetricSample::new("tandem_relay_cpu_seconds_total", &[], cpu));
@@ -28,7 +28,7 @@ pub(super) fn of(parts: &Components) -> Vec<MetricSample> {
 fn trunks(parts: &Components) -> Vec<MetricSample> {
     let view = parts.tables.view();
     let mut all = super::traffic::samples(parts, &view);
-    for trunk in parts.trunks.standings_of(view.trunks()) {
+    for trunk in parts.trunks.statuses_of(view.trunks()) {
         all.push(MetricSample::new("tandem_channels_used", &[("trunk", &*trunk.name)], trunk.used.into()));
         let limit = trunk.channels.map_or(0.0, f64::from);
         all.push(MetricSample::new("tandem_channels_limit", &[("trunk", &*trunk.name)], limit));

@@ -61,7 +61,7 @@ impl Services {
     ) -> Result<Option<(Node, Self)>, E> {
         let node = tokio::select! {
             biased;
-            started = Node::start_in(tree, call_path) => started?,
+            started = Node::start_in_tree(tree, call_path) => started?,
             () = cancel => return Ok(None),
         };
         let control = Control::new(&node, options.machine, options.history, options.events, options.settings)?;
@@ -150,7 +150,7 @@ impl Services {
 fn sinks(control: &Control, sinks: &[SinkConfig], search_sink: Option<&str>) -> Result<Vec<ServiceSpec>, String> {
     let (cluster, own) = (Arc::clone(&control.parts.cluster), control.local.name.clone());
     let members = Box::new(move || {
-        let cluster = cluster.replicated();
+        let cluster = cluster.replicated_state();
         let writers = cluster.members().values().filter(|member| !member.witness);
         let names: Vec<String> = writers.map(|member| member.name.to_string()).collect();
         if names.is_empty() { vec![own.clone()] } else { names }

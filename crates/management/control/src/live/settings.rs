@@ -61,7 +61,7 @@ async fn exchange_settings(control: &Control) {
     let (mut bucket, mut was_doubted) = (policy.configured.bucket.clone(), false);
     for tick in 0_u64.. {
         let wanted = policy.bucket();
-        if let Some(store) = control.parts.calls.recordings().filter(|_| wanted != bucket) {
+        if let Some(store) = control.parts.calls.recording_storage().filter(|_| wanted != bucket) {
             bucket = wanted;
             if let Err((_, error)) = store.set_bucket(bucket.as_ref()) {
                 tracing::error!(error, "recording: `s3_url` of [[storage]] is unusable; keeping the former storage");
@@ -107,7 +107,7 @@ impl TableDefinedCdrSinks {
                 }
             }
         }
-        if view.revision > 0 && parts.cluster.is_settled() {
+        if view.revision > 0 && parts.cluster.has_finished_starting() {
             STORAGE_SETTINGS_CHECK_INTERVAL
         } else {
             STARTUP_TABLES_POLL_INTERVAL

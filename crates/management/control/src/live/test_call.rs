@@ -104,8 +104,12 @@ impl Control {
             if UdpSocket::bind((bound.ip(), 0)).is_ok() { bound } else { SocketAddr::new(own, bound.port()) }
         };
         let agent = Agent::bind(own, test.listener, locate).await.map_err(failed)?;
-        let ticket =
-            self.parts.test_calls.expect(&test.trunk.name, gateway, agent.address(), StdRng::from_os_rng().random());
+        let ticket = self.parts.test_calls.expect_test_call(
+            &test.trunk.name,
+            gateway,
+            agent.address(),
+            StdRng::from_os_rng().random(),
+        );
         let busy = || Problem::new(429, format!("this node is placing {} test calls", TestCalls::MAX_CONCURRENT));
         let ticket = ticket.ok_or_else(|| busy().hint("wait until one has ended"))?;
         let (script, (dialled, tag)) = (test.script.clone(), tokio::sync::oneshot::channel());

@@ -12,7 +12,7 @@ use switch::trunks::{CallCountsByCustomer, Histogram, TrunkTrafficCounters};
 
 pub(super) fn samples(parts: &Components, view: &View) -> Vec<MetricSample> {
     let mut all = Vec::new();
-    for (name, traffic) in parts.trunks.traffic(view) {
+    for (name, traffic) in parts.trunks.list_traffic(view) {
         // A counter must be scraped at 0 for its first increase to be seen, but only if the trunk has the direction.
         let row = view.trunk(&name);
         let has = row.map_or([name.is_empty(); 2], |row| [row.ingress.is_some(), row.takes_calls()]);
@@ -23,13 +23,13 @@ pub(super) fn samples(parts: &Components, view: &View) -> Vec<MetricSample> {
         }
     }
     of_customers(&mut all, parts, view);
-    for pool in parts.trunks.standings_of(view.pools()) {
+    for pool in parts.trunks.statuses_of(view.pools()) {
         let labels = [("account", pool_of(&pool.name).unwrap_or_default())];
         all.push(MetricSample::new("tandem_account_channels_used", &labels, pool.used.into()));
         all.push(MetricSample::new("tandem_account_channels_limit", &labels, pool.channels.map_or(0.0, f64::from)));
     }
     let mut registered = BTreeMap::<&str, u32>::new();
-    parts.contacts.each_name(parts.cluster.owned(), |aor| {
+    parts.contacts.for_each_name(parts.cluster.owned_shard_filter(), |aor| {
         if let Some(account) = account_of(view, aor) {
             *registered.entry(account).or_default() += 1;
         }
@@ -88,7 +88,7 @@ fn of_customers(all: &mut Vec<MetricSample>, parts: &Components, view: &View) {
         let [account, trunk] = [&customer.account, &customer.trunk].map(|name| name.as_deref().unwrap_or_default());
         all.push(MetricSample::new(name, &[("account", account), ("trunk", trunk), label], count as f64));
     };
-    for (customer, calls) in parts.trunks.customers.calls(view) {
+    for (customer, calls) in parts.trunks.customers.counts_by_customer(view) {
         let results = [("answered", calls.answered), ("unanswered", calls.unanswered), ("failed", calls.failed)];
         for (result, count) in results {
             push("tandem_customer_calls_total", &customer, ("result", result), count);
@@ -97,7 +97,7 @@ fn of_customers(all: &mut Vec<MetricSample>, parts: &Components, view: &View) {
             push("tandem_calls_rejected_total", &customer, ("reason", reason), count);
         }
     }
-    let exists = |customer: &CustomerMetricLabels| CallCountsByCustomer::exists(view, customer);
+    let exists = |customer: &CustomerMetricLabels| CallCountsByCustomer::customer_exists(view, customer);
     for ((customer, reason), count) in parts.auth.rejections.calls(supervise::now(), exists) {
         push("tandem_calls_rejected_total", &customer, ("reason", reason.label()), count);
     }
@@ -111,10 +111,10 @@ pub(super) fn rejected_by_trunk(parts: &Components, view: &View) -> BTreeMap<sch
             all.entry(trunk.clone()).or_default().insert(reason.to_owned(), count);
         }
     };
-    for (customer, calls) in parts.trunks.customers.calls(view) {
+    for (customer, calls) in parts.trunks.customers.counts_by_customer(view) {
         calls.rejected.into_iter().for_each(|(reason, count)| add(&customer, reason, count));
     }
-    let exists = |customer: &CustomerMetricLabels| CallCountsByCustomer::exists(view, customer);
+    let exists = |customer: &CustomerMetricLabels| CallCountsByCustomer::customer_exists(view, customer);
     for ((customer, reason), count) in parts.auth.rejections.calls(supervise::now(), exists) {
         add(&customer, reason.label(), count);
     }

@@ -124,9 +124,11 @@ impl Control {
 
     /// Gives every object a second copy, unless no other node runs.
     async fn replicate_voicemail(&self, id: &str, mut holders: NodesByRecordingObject) -> Result<(), Problem> {
-        let (cluster, members) = (&self.parts.cluster, self.parts.cluster.replicated());
-        let has_peer =
-            members.members().values().any(|it| it.id != cluster.me() && !it.witness && !cluster.is_dead(it.id));
+        let (cluster, members) = (&self.parts.cluster, self.parts.cluster.replicated_state());
+        let has_peer = members
+            .members()
+            .values()
+            .any(|it| it.id != cluster.own_node_id() && !it.witness && !cluster.is_dead(it.id));
         holders.retain(|_, nodes| has_peer && nodes.len() < 2);
         if holders.is_empty() {
             return Ok(());

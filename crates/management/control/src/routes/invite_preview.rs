@@ -39,7 +39,9 @@ pub(crate) fn add(
     shown: &mut api::Attempt,
 ) -> Result<(), Problem> {
     let now = primitives::clock::Now { mono: primitives::clock::Instant::ORIGIN, wall: at };
-    let preview = sample.preview(cx, now, planned).ok_or_else(|| invalid("the caller's INVITE would be invalid"))?;
+    let preview = sample
+        .preview_outgoing_invite(cx, now, planned)
+        .ok_or_else(|| invalid("the caller's INVITE would be invalid"))?;
     for note in preview.notes {
         if let TraceNote::Rule { attempt, trunk, rule, what } = note {
             shown.rules.push(rule_text(attempt, &trunk, rule, &what));

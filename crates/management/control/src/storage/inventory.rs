@@ -109,7 +109,7 @@ impl NodeDataInventories {
 
     /// The member that writes a series of CDR files; `None` if it was removed or has lost its disk.
     pub(crate) fn writer(&self, cluster: &Cluster, series: &str) -> Option<NodeId> {
-        let id = cluster.member_named(mirror::writer(series))?.id;
+        let id = cluster.member_named(mirror::writer_of_series(series))?.id;
         self.0.get(&id).is_none_or(|it| it.series.is_empty() || it.series == series).then_some(id)
     }
 

@@ -197,8 +197,8 @@ impl StoragePolicy {
 
     /// Stores the reports of other nodes.
     pub(crate) fn update(&self, new: Vec<(NodeId, ReportedStorageSettings)>) {
-        self.backups.lock().update(self.parts.cluster.me(), &new);
-        let (cluster, mut reports) = (self.parts.cluster.replicated(), self.reports.lock());
+        self.backups.lock().update(self.parts.cluster.own_node_id(), &new);
+        let (cluster, mut reports) = (self.parts.cluster.replicated_state(), self.reports.lock());
         reports.extend(new);
         reports.retain(|node, _| cluster.member(*node).is_some());
     }
@@ -208,7 +208,7 @@ impl StoragePolicy {
         if self.parts.cluster.mesh().is_none() {
             return vec![("this node".to_owned(), Some(self.settings()))];
         }
-        let (me, cluster) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let (me, cluster) = (self.parts.cluster.own_node_id(), self.parts.cluster.replicated_state());
         let settings = |node| if node == me { Some(self.settings()) } else { self.reports.lock().get(&node).cloned() };
         cluster.members().values().filter(|it| !it.witness).map(|it| (it.name.to_string(), settings(it.id))).collect()
     }
@@ -228,7 +228,7 @@ impl StoragePolicy {
 
     /// The longest periods that any member is known to ask for, and whether all members are known.
     fn days(&self) -> ([u32; 3], bool) {
-        let (me, cluster) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let (me, cluster) = (self.parts.cluster.own_node_id(), self.parts.cluster.replicated_state());
         let (mut days, reports) = (self.own_days(self.parts.tables.view().tables()), self.reports.lock());
         let mut is_agreed = self.parts.cluster.mesh().is_none() || cluster.member(me).is_some();
         for member in cluster.members().values().filter(|member| member.id != me && !member.witness) {

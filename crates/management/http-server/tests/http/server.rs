@@ -42,6 +42,130 @@ fn call() -> api::Call {
 }
 
 impl ControlPlane for FakeControl {
+    fn place_call(&self, _request: proto::PlaceCallRequest) -> ReplyFuture<'_, proto::CallControlReply> {
+        Box::pin(async { Err(Problem::new(503, "this node cannot place calls")) })
+    }
+
+    fn control_call(&self, _request: proto::ControlCallRequest) -> ReplyFuture<'_, Option<proto::CallControlReply>> {
+        answer(None)
+    }
+
+    fn voicemail_audio(&self, _message: mailboxes::Message) -> ReplyFuture<'_, Vec<u8>> {
+        Box::pin(async { Err(Problem::new(503, "this node stores no voicemail")) })
+    }
+
+    fn query_venue(&self, _query: proto::VisitQuery) -> ReplyFuture<'_, Option<proto::VisitStatus>> {
+        answer(Some(proto::VisitStatus::default()))
+    }
+
+    fn recording(&self, _id: String) -> ReplyFuture<'_, Option<control::Recording>> {
+        answer(None)
+    }
+
+    fn mark_recording_deleted(&self, _id: String, _mark: recordings::ObjectName) -> ReplyFuture<'_, ()> {
+        Box::pin(async { Err(Problem::new(503, "this node stores no recordings")) })
+    }
+
+    fn pause_recording(
+        &self,
+        _id: String,
+        _paused: bool,
+        _account: Option<String>,
+    ) -> ReplyFuture<'_, Option<switch::RecordingPauseOutcome>> {
+        answer(None)
+    }
+
+    fn test_call(&self, _trunk: String, _asked: api::TestCall) -> ReplyFuture<'_, api::TestCallReport> {
+        Box::pin(async { Err(Problem::new(503, "this node cannot place calls")) })
+    }
+
+    fn quality(&self) -> Arc<routing::CarrierRuntimeState> {
+        Arc::default()
+    }
+
+    fn call_settings(&self) -> Option<(&call::Settings, &call::LocalListeners)> {
+        None
+    }
+
+    fn query_lookup(&self, _request: lookup::Request) -> ReplyFuture<'_, lookup::Outcome> {
+        Box::pin(async { Err(Problem::new(501, "this node makes no lookups")) })
+    }
+
+    fn own_trunks(&self) -> ReplyFuture<'_, api::Trunks> {
+        self.trunks()
+    }
+
+    fn presence(
+        &self,
+        _users: Vec<Arc<schema::User>>,
+    ) -> ReplyFuture<'_, Vec<(messaging::Presence, messaging::MwiSummary)>> {
+        answer(Vec::new())
+    }
+
+    fn actors(&self, _node: Option<String>) -> ReplyFuture<'_, api::Actors> {
+        answer(api::Actors::default())
+    }
+
+    fn doctor(&self) -> ReplyFuture<'_, api::Findings> {
+        answer(api::Findings::default())
+    }
+
+    fn rejections(&self) -> ReplyFuture<'_, api::Rejections> {
+        answer(api::Rejections::default())
+    }
+
+    fn running_costs(&self, _accounts: Vec<schema::Name>) -> ReplyFuture<'_, control::RunningCosts> {
+        answer(control::RunningCosts::default())
+    }
+
+    fn sip_addresses(&self) -> api::SipAddresses {
+        api::SipAddresses::default()
+    }
+
+    fn serves_tcp(&self) -> bool {
+        false
+    }
+
+    fn check_sync(&self, _user: Arc<schema::User>) -> ReplyFuture<'_, usize> {
+        answer(0)
+    }
+
+    fn admission(&self) -> Option<&control::NodeAdmissionSettings> {
+        None
+    }
+
+    fn erase_cdrs(&self, _number: String) -> ReplyFuture<'_, u64> {
+        Box::pin(async { Err(control::cdr_search::switched_off()) })
+    }
+
+    fn replay_sink(&self, _sink: String, _asked: api::SinkReplay) -> ReplyFuture<'_, api::SinkReplayed> {
+        Box::pin(async { Err(Problem::new(404, "this node has no sinks")) })
+    }
+
+    fn backup_jobs(&self) -> Option<Arc<control::BackupJobs>> {
+        None
+    }
+
+    fn backup_nodes(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn erasures(&self) -> Vec<cdr_store::NumberErasure> {
+        Vec::new()
+    }
+
+    fn cdrs_expired_before(&self) -> primitives::clock::Wall {
+        primitives::clock::Wall(0)
+    }
+
+    fn time(&self) -> primitives::clock::Wall {
+        api::now()
+    }
+
+    fn pending_spans(&self) -> Vec<availability::Span> {
+        Vec::new()
+    }
+
     fn diagnostic_bundle(&self) -> ReplyFuture<'_, api::DiagnosticBundle> {
         Box::pin(async { Ok(api::DiagnosticBundle::default()) })
     }

@@ -1,6 +1,6 @@
 //! Reads the CDRs in all nodes' closed files.
 
-use cdr_log::read::{Filter, RowByColumnName, rows};
+use cdr_log::read::{Filter, RowByColumnName, read_newest_rows};
 use local_cluster::HANG_TIMEOUT;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ pub(super) fn finals(folders: &[PathBuf], calls: u64) -> BTreeMap<String, Vec<Fi
 
 /// A missing directory yields no rows; the call count reveals any shortfall.
 fn all(folder: &Path) -> Vec<RowByColumnName> {
-    rows(folder, &Filter { limit: 1_000_000, ..Filter::default() }).unwrap_or_default()
+    read_newest_rows(folder, &Filter { limit: 1_000_000, ..Filter::default() }).unwrap_or_default()
 }
 
 fn column<'a>(row: &'a RowByColumnName, name: &str) -> &'a str {

@@ -37,7 +37,7 @@ pub(super) struct LazySpanSubscriber<S>(pub(super) S);
 impl<S: Subscriber> LazySpanSubscriber<S> {
     /// Enters the span of the call being processed; `None` if there is none.
     fn enter_span(&self) -> Option<Id> {
-        let (fields, call) = (CALL_SPAN_METADATA.fields(), display(switch::calls::span::turn()?));
+        let (fields, call) = (CALL_SPAN_METADATA.fields(), display(switch::calls::span::current_call_id()?));
         let values = [(&fields.field("call")?, Some(&call as &dyn Value))];
         let id = self.0.new_span(&Attributes::new_root(&CALL_SPAN_METADATA, &fields.value_set(&values)));
         self.0.enter(&id);

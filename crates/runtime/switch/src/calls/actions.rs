@@ -17,35 +17,40 @@ const API_ACTION_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Calls {
     /// Places a call from this node, and waits for its standby node. `None` if this node takes no new call.
-    pub async fn place(self: &Arc<Self>, request: PlaceCallRequest) -> Option<CallControlReply> {
-        self.takes_new().ok().filter(|()| self.directory.len() < self.limit)?;
-        let id = random::with(|random| self.cluster.mint(random))?;
-        let call = self.directory.adopt::<NewCallError>(id, None, || self.spawn(id, None)).ok()??;
-        self.request(id, &call, Input::Place(Box::new(request))).await
+    pub async fn place_call(self: &Arc<Self>, request: PlaceCallRequest) -> Option<CallControlReply> {
+        self.check_accepts_new_call().ok().filter(|()| self.directory.len() < self.call_limit)?;
+        let id = random::with_generator(|random| self.cluster.generate_call_id(random))?;
+        let call = self.directory.insert_existing_call::<NewCallError>(id, None, || self.spawn(id, None)).ok()??;
+        self.send_api_request(id, &call, Input::Place(Box::new(request))).await
     }
 
     /// The actions of a call, after adding `action` and waiting for the standby node. The reply is empty if the call is
     /// not on this node, and `None` if it is but may be moving to another.
-    pub async fn control(&self, id: CallId, action: Option<CallAction>) -> Option<CallControlReply> {
-        let Some(entry) = self.directory.find(id).filter(|entry| !entry.slot().has_left()) else {
-            return (!self.takeover.may_have(id)).then(CallControlReply::default);
+    pub async fn control_call(&self, id: CallId, action: Option<CallAction>) -> Option<CallControlReply> {
+        let Some(entry) = self.directory.find_call(id).filter(|entry| !entry.slot().has_left()) else {
+            return (!self.takeover.may_take_over(id)).then(CallControlReply::default);
         };
         let is_change = action.is_some();
         if let Some((call, action)) = entry.actor().zip(action) {
-            return self.request(id, call, Input::Action(Box::new(action))).await;
+            return self.send_api_request(id, call, Input::Action(Box::new(action))).await;
         }
-        let turn = entry.slot().turn();
-        let call = turn.call().filter(|_| !entry.slot().is_in_doubt(self.cluster.incarnation()))?;
-        Some(reply_of(call, call.action_refusal().filter(|_| is_change)))
+        let turn = entry.slot().lock_for_turn();
+        let call = turn.call()?;
+        if entry.slot().is_in_doubt(self.cluster.incarnation()) {
+            return None;
+        }
+        let refusal = if is_change { call.action_refusal() } else { None };
+        Some(reply_of(call, refusal))
     }
 
-    async fn request(&self, id: CallId, call: &CallRef, input: Input) -> Option<CallControlReply> {
-        let (before, (reply, answer)) = (call.slot.replica(|replica| replica.number()), oneshot::channel());
+    async fn send_api_request(&self, id: CallId, call: &CallRef, input: Input) -> Option<CallControlReply> {
+        let before = call.slot.with_replica_tracker(|replica| replica.latest_checkpoint_number());
+        let (reply, answer) = oneshot::channel();
         call.cast(CallMessage::Api(Box::new(CallApiRequest { input, reply })));
         let reply = answer.await.ok()?;
-        let is_needed = || self.replication.has_backup(id) && self.is_here(id) && !call.slot.has_ended();
+        let is_needed = || self.replication.has_standby(id) && self.controls_call(id) && !call.slot.has_ended();
         let replicated = async {
-            while is_needed() && !call.slot.replica(|replica| replica.is_kept_after(before)) {
+            while is_needed() && !call.slot.with_replica_tracker(|replica| replica.has_acknowledged_newer(before)) {
                 sleep(API_ACTION_POLL_INTERVAL).await;
             }
         };

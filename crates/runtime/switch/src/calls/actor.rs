@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub(super) struct CallContext {
     pub(super) id: CallId,
     pub(super) slot: Arc<CallSlot>,
-    pub(super) here: Arc<Calls>,
+    pub(super) calls: Arc<Calls>,
 }
 
 /// How a call begins.
@@ -38,8 +38,8 @@ pub(super) struct CallActor;
 /// The state of a call's actor: a reference to the call.
 pub(super) struct CallActorState {
     id: CallId,
-    me: CallRef,
-    here: Arc<Calls>,
+    call_ref: CallRef,
+    calls: Arc<Calls>,
 }
 
 impl Actor for CallActor {
@@ -52,17 +52,18 @@ impl Actor for CallActor {
         myself: ActorRef<CallActorMessage>,
         (context, how): Self::Arguments,
     ) -> Result<CallActorState, ActorProcessingErr> {
-        let (now, CallContext { id, slot, here }) = (supervise::now(), context);
-        let held = CallActorState { id, me: CallRef { actor: myself, slot }, here };
+        let now = supervise::now();
+        let CallContext { id, slot, calls } = context;
+        let held = CallActorState { id, call_ref: CallRef { actor: myself, slot }, calls };
         match how {
             // The call was created before its actor, so its INVITE does not wait for this.
             CallStart::Invite => Ok(held),
-            CallStart::TakeOver { call, alive } => held.begin(call, |turn| turn.take_over(now, alive)),
+            CallStart::TakeOver { call, alive } => held.start_restored_call(call, |turn| turn.take_over(now, alive)),
             CallStart::Clear { checkpoint, written } => {
-                let restored = held.here.contexts.restore(&checkpoint, now.mono.since(written), now);
-                let call = restored.inspect_err(|_| held.here.give_up(id, &held.me.slot))?;
+                let restored = held.calls.contexts.restore_call(&checkpoint, now.mono.since(written), now);
+                let call = restored.inspect_err(|_| held.calls.remove_failed_call(id, &held.call_ref.slot))?;
                 let hangup = CallMessage::Input(Box::new(Input::Hangup { reason: "internal_error" }));
-                held.begin(Box::new(call), |turn| turn.take(now, hangup))
+                held.start_restored_call(Box::new(call), |turn| turn.process_message(now, hangup))
             }
         }
     }
@@ -74,10 +75,10 @@ impl Actor for CallActor {
         held: &mut CallActorState,
     ) -> Result<(), ActorProcessingErr> {
         let taken = match mail {
-            CallActorMessage::Call(message) => held.turns().take(*message),
+            CallActorMessage::Call(message) => held.turn_runner().process_message(*message),
             CallActorMessage::Failed(why) => CallMessageOutcome::Failed(why),
         };
-        held.me.slot.taken();
+        held.call_ref.slot.uncount_queued_message();
         match taken {
             CallMessageOutcome::Failed(why) => Err(why.into()),
             CallMessageOutcome::Done | CallMessageOutcome::Vacant(_) => Ok(()),
@@ -88,12 +89,18 @@ impl Actor for CallActor {
 impl CallActorState {
     /// Lets `take` process the first input of a restored call. If that panics, the call is simply removed, because its
     /// supervisor has not seen it yet.
-    fn begin(self, call: Box<Call>, take: impl FnOnce(&mut CallTurn<'_>)) -> Result<Self, ActorProcessingErr> {
-        self.turns().begin(call, take).inspect_err(|_| self.here.give_up(self.id, &self.me.slot))?;
+    fn start_restored_call(
+        self,
+        call: Box<Call>,
+        take: impl FnOnce(&mut CallTurn<'_>),
+    ) -> Result<Self, ActorProcessingErr> {
+        self.turn_runner()
+            .start_restored_call(call, take)
+            .inspect_err(|_| self.calls.remove_failed_call(self.id, &self.call_ref.slot))?;
         Ok(self)
     }
 
-    fn turns(&self) -> CallTurnRunner<'_> {
-        CallTurnRunner { id: self.id, slot: &self.me.slot, actor: Some(&self.me.actor), here: &self.here }
+    fn turn_runner(&self) -> CallTurnRunner<'_> {
+        CallTurnRunner { id: self.id, slot: &self.call_ref.slot, actor: Some(&self.call_ref.actor), calls: &self.calls }
     }
 }

@@ -34,12 +34,12 @@ impl CallRef {
     /// Queues a message like [`Self::cast`]. The error holds the message if the call's actor has stopped, and `None` if
     /// the message was dropped.
     fn try_cast(&self, message: CallMessage) -> Result<(), Option<CallMessage>> {
-        if !self.slot.expect(matches!(message, CallMessage::Sip { .. } | CallMessage::Show(_))) {
+        if !self.slot.count_queued_message(matches!(message, CallMessage::Sip { .. } | CallMessage::Show(_))) {
             metrics::counter!("tandem_queue_full_total", "queue" => "call").increment(1);
             return Err(None);
         }
         let sent = self.actor.cast(CallActorMessage::Call(Box::new(message)));
-        sent.inspect_err(|_| self.slot.taken()).map_err(|error| match error {
+        sent.inspect_err(|_| self.slot.uncount_queued_message()).map_err(|error| match error {
             MessagingErr::SendErr(CallActorMessage::Call(message)) => Some(*message),
             MessagingErr::SendErr(CallActorMessage::Failed(_))
             | MessagingErr::ChannelClosed
@@ -77,27 +77,33 @@ impl CallDirectoryEntry {
 
     /// Delivers a message; returns `false` if it is dropped. With inline handling, an idle call processes it
     /// immediately, so the caller must not hold a lock or be processing any call's input.
-    pub fn hand(&self, here: &Arc<Calls>, id: CallId, message: CallMessage, handling: DispatchMode) -> bool {
+    pub fn deliver_message(
+        &self,
+        calls: &Arc<Calls>,
+        id: CallId,
+        message: CallMessage,
+        dispatch_mode: DispatchMode,
+    ) -> bool {
         match self {
             Self::Lingering(slot) => {
-                lingering::take(here, id, slot, message);
+                lingering::handle_message(calls, id, slot, message);
                 true
             }
-            Self::Actor(call) if handling == DispatchMode::Inline && call.slot.expect_none_before() => {
-                drive(here, id, call, message)
+            Self::Actor(call) if dispatch_mode == DispatchMode::Inline && call.slot.claim_if_idle() => {
+                process_on_this_thread(calls, id, call, message)
             }
-            Self::Actor(call) => queue(here, id, call, message),
+            Self::Actor(call) => queue_in_mailbox(calls, id, call, message),
         }
     }
 }
 
 /// Queues a message in a call's mailbox, and returns `false` if it is dropped. If the call has just ended and its actor
 /// has stopped, the message is handled on this thread instead.
-fn queue(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
+fn queue_in_mailbox(calls: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
     let Err(refused) = call.try_cast(message) else { return true };
-    match (refused, here.directory.find(id)) {
+    match (refused, calls.directory.find_call(id)) {
         (Some(message), Some(CallDirectoryEntry::Lingering(slot))) => {
-            lingering::take(here, id, &slot, message);
+            lingering::handle_message(calls, id, &slot, message);
             true
         }
         (_, Some(_) | None) => false,
@@ -106,17 +112,18 @@ fn queue(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) ->
 
 /// Processes a message for an idle call on the current thread. The message must already be included in the call's count
 /// of pending messages.
-fn drive(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
-    let taken = CallTurnRunner { id, slot: &call.slot, actor: Some(&call.actor), here }.take(message);
-    call.slot.taken();
+fn process_on_this_thread(calls: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
+    let taken = CallTurnRunner { id, slot: &call.slot, actor: Some(&call.actor), calls }.process_message(message);
+    call.slot.uncount_queued_message();
     match taken {
         CallMessageOutcome::Done => true,
         // The actor has not started the call yet, or it has just failed, ended or moved; leave it to the actor.
-        CallMessageOutcome::Vacant(message) => queue(here, id, call, message),
+        CallMessageOutcome::Vacant(message) => queue_in_mailbox(calls, id, call, message),
         CallMessageOutcome::Failed(why) => {
-            let is_sent = call.slot.expect(false) && call.actor.cast(CallActorMessage::Failed(why)).is_ok();
+            let is_sent =
+                call.slot.count_queued_message(false) && call.actor.cast(CallActorMessage::Failed(why)).is_ok();
             if !is_sent {
-                here.give_up(id, &call.slot);
+                calls.remove_failed_call(id, &call.slot);
             }
             true
         }

@@ -25,7 +25,7 @@ pub(super) enum CallPanicRecoveryState {
 
 impl CallPanicRecoveryState {
     /// The last checkpoint as bytes, serialising it if necessary.
-    pub(super) fn checkpoint(&mut self) -> Option<(Bytes, Instant)> {
+    pub(super) fn checkpoint_bytes(&mut self) -> Option<(Bytes, Instant)> {
         if let Self::Snapshot(state, written) = self {
             *self = Self::Checkpoint(Bytes::from(state.encode()), *written);
         }

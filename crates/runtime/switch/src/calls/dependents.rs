@@ -30,6 +30,10 @@ pub(crate) struct SocketDependentCalls {
 impl WireFormat for SocketDependentCalls {
     type Protobuf = proto::DependentCalls;
 
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
+
     fn into_protobuf(self) -> Self::Protobuf {
         proto::DependentCalls { calls: self.calls, in_progress: self.in_progress }
     }
@@ -46,6 +50,10 @@ struct SocketDependentCallsQuery;
 impl WireFormat for SocketDependentCallsQuery {
     type Protobuf = proto::CountDependentCalls;
 
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
+
     fn into_protobuf(self) -> Self::Protobuf {
         proto::CountDependentCalls {}
     }
@@ -57,16 +65,20 @@ impl WireFormat for SocketDependentCallsQuery {
 
 /// Asks every node that is up how many of its calls signal through this node's sockets. Returns the sum, and whether
 /// all have responded.
-pub(crate) async fn ask(here: &Calls) -> (SocketDependentCalls, bool) {
-    let (peers, replicated) = (here.cluster.mesh().map(mesh::Handle::peers), here.cluster.replicated());
+pub(crate) async fn ask_all_nodes(calls: &Calls) -> (SocketDependentCalls, bool) {
+    let peers = calls.cluster.mesh().map(mesh::Handle::peers);
+    let replicated = calls.cluster.replicated_state();
     let has_calls = |peer: &&mesh::Peer| peer.is_up() && replicated.member(peer.id).is_some_and(|it| !it.witness);
-    let (mut sum, mut is_complete, mut asked) = (SocketDependentCalls::default(), true, JoinSet::new());
+    let mut sum = SocketDependentCalls::default();
+    let mut is_complete = true;
+    let mut asked = JoinSet::new();
     for peer in peers.iter().flatten().filter(has_calls) {
-        let (cluster, node) = (Arc::clone(&here.cluster), peer.id);
+        let cluster = Arc::clone(&calls.cluster);
+        let node = peer.id;
         if replicated.member(node).is_some_and(|member| member.protocol >= DEPENDENT_CALLS_PROTOCOL) {
             asked.spawn(async move {
                 cluster
-                    .ask(node, MessageKind::Dependents, SocketDependentCallsQuery, DEPENDENT_CALLS_QUERY_TIMEOUT)
+                    .ask_node(node, MessageKind::Dependents, SocketDependentCallsQuery, DEPENDENT_CALLS_QUERY_TIMEOUT)
                     .await
             });
         } else {
@@ -86,15 +98,16 @@ pub(crate) async fn ask(here: &Calls) -> (SocketDependentCalls, bool) {
 }
 
 /// Counts the calls of this node that depend on `node`, and replies.
-pub(crate) fn answer(here: &Arc<Calls>, node: NodeId, encoding: BodyEncoding, reply: ReplySender) {
-    let here = Arc::clone(here);
+pub(crate) fn answer_query(calls: &Arc<Calls>, node: NodeId, encoding: BodyEncoding, reply: ReplySender) {
+    let calls = Arc::clone(calls);
     supervise::spawn(async move {
         // Calls queued for takeover may all have come from that node.
-        let waiting = here.takeover.queued_count() as u64;
+        let waiting = calls.takeover.queued_count() as u64;
         let mut sum = SocketDependentCalls { calls: waiting, in_progress: waiting };
-        for part in 0..here.directory.parts() {
-            for (_, call) in here.directory.part(part).into_iter().filter(|(_, call)| !call.slot.has_left()) {
-                let dependence = call.slot.turn().dependence_on(node);
+        for part in 0..calls.directory.partition_count() {
+            for (_, call) in calls.directory.list_partition(part).into_iter().filter(|(_, call)| !call.slot.has_left())
+            {
+                let dependence = call.slot.lock_for_turn().dependence_on(node);
                 sum.calls += u64::from(dependence.is_some());
                 sum.in_progress += u64::from(dependence == Some(EdgeNodeDependence::InProgress));
             }

@@ -24,7 +24,7 @@ pub struct InviteKey(u64, u64);
 
 impl InviteKey {
     /// Returns 64 of the key's 128 bits.
-    pub(crate) const fn bits(self) -> u64 {
+    pub(crate) const fn low_64_bits(self) -> u64 {
         self.1
     }
 }
@@ -50,7 +50,7 @@ pub struct CallDirectory {
     by_request: Vec<CallDirectoryStripe<InviteKey, CallId>>,
     /// The secret for the keyed hash from which INVITE keys are made.
     secret: [u64; 2],
-    live: AtomicUsize,
+    live_count: AtomicUsize,
 }
 
 impl Default for CallDirectory {
@@ -60,7 +60,7 @@ impl Default for CallDirectory {
             by_invite: (0..CALL_DIRECTORY_LOCK_STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
             by_request: (0..CALL_DIRECTORY_LOCK_STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
             secret: [random::seed(), random::seed()],
-            live: AtomicUsize::new(0),
+            live_count: AtomicUsize::new(0),
         }
     }
 }
@@ -68,17 +68,17 @@ impl Default for CallDirectory {
 impl CallDirectory {
     /// The key of an INVITE, of its CANCEL and of the ACK to its failure.
     #[must_use]
-    pub fn key(&self, peek: &UnparsedMessagePeek<'_>) -> InviteKey {
-        self.hashed((peek.branch(), peek.sent_by(), peek.call_id(), peek.from_tag(), peek.cseq()))
+    pub fn invite_key(&self, peek: &UnparsedMessagePeek<'_>) -> InviteKey {
+        self.hash_key_parts((peek.branch(), peek.sent_by(), peek.call_id(), peek.from_tag(), peek.cseq()))
     }
 
     /// Computes the key that identifies an INVITE to `user` whichever proxies it came through. The user is included
     /// because a proxy that forks to two of our users sends otherwise identical INVITEs.
     pub(crate) fn request_key(&self, peek: &UnparsedMessagePeek<'_>, user: &[u8]) -> InviteKey {
-        self.hashed((user, peek.call_id(), peek.from_tag(), peek.cseq()))
+        self.hash_key_parts((user, peek.call_id(), peek.from_tag(), peek.cseq()))
     }
 
-    fn hashed(&self, parts: impl Hash) -> InviteKey {
+    fn hash_key_parts(&self, parts: impl Hash) -> InviteKey {
         let [first, second] = self.secret;
         let mut hasher = SipHasher13::new_with_keys(first, second);
         parts.hash(&mut hasher);
@@ -88,21 +88,21 @@ impl CallDirectory {
 
     /// The call with this ID.
     #[must_use]
-    pub fn find(&self, id: CallId) -> Option<CallDirectoryEntry> {
-        self.stripe(id).lock().get(&id).cloned()
+    pub fn find_call(&self, id: CallId) -> Option<CallDirectoryEntry> {
+        self.stripe_for_call(id).lock().get(&id).cloned()
     }
 
     /// The call created by the INVITE with this key.
     #[must_use]
     pub fn find_invite(&self, key: InviteKey) -> Option<(CallId, CallDirectoryEntry)> {
         let id = *self.by_invite[stripe_of(key.0)].lock().get(&key)?;
-        Some((id, self.find(id)?))
+        Some((id, self.find_call(id)?))
     }
 
     /// The existing call for an initial INVITE, or a vacant entry for creating it.
-    pub(crate) fn entry(&self, key: InviteKey) -> InviteLookupResult<'_> {
+    pub(crate) fn invite_entry(&self, key: InviteKey) -> InviteLookupResult<'_> {
         let invites = self.by_invite[stripe_of(key.0)].lock();
-        let found = invites.get(&key).and_then(|id| Some((*id, self.find(*id)?)));
+        let found = invites.get(&key).and_then(|id| Some((*id, self.find_call(*id)?)));
         match found {
             Some((id, call)) => InviteLookupResult::Call(id, call),
             None => InviteLookupResult::Vacant(VacantInviteEntry { directory: self, invites, key }),
@@ -110,21 +110,21 @@ impl CallDirectory {
     }
 
     /// Replaces a call's actor after the previous actor has failed.
-    pub fn replace(&self, id: CallId, call: CallRef) {
-        self.stripe(id).lock().insert(id, CallDirectoryEntry::Actor(call));
+    pub fn replace_actor(&self, id: CallId, call: CallRef) {
+        self.stripe_for_call(id).lock().insert(id, CallDirectoryEntry::Actor(call));
     }
 
     /// Keeps the call in the directory without its actor.
-    pub(super) fn linger(&self, id: CallId, slot: Arc<CallSlot>) {
-        self.stripe(id).lock().insert(id, CallDirectoryEntry::Lingering(slot));
+    pub(super) fn keep_without_actor(&self, id: CallId, slot: Arc<CallSlot>) {
+        self.stripe_for_call(id).lock().insert(id, CallDirectoryEntry::Lingering(slot));
     }
 
     /// Removes a call.
     pub fn remove(&self, id: CallId) {
-        let removed = self.stripe(id).lock().remove(&id);
+        let removed = self.stripe_for_call(id).lock().remove(&id);
         let Some(call) = removed else { return };
-        self.live.fetch_sub(1, Ordering::Relaxed);
-        let keyed = [(&self.by_invite, call.slot().key), (&self.by_request, call.slot().request)];
+        self.live_count.fetch_sub(1, Ordering::Relaxed);
+        let keyed = [(&self.by_invite, call.slot().key), (&self.by_request, call.slot().request_key)];
         for (table, key) in keyed {
             let Some(key) = key else { continue };
             let mut table = table[stripe_of(key.0)].lock();
@@ -138,7 +138,7 @@ impl CallDirectory {
     /// The number of calls, including ended ones that still answer retransmissions.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.live.load(Ordering::Relaxed)
+        self.live_count.load(Ordering::Relaxed)
     }
 
     /// Whether there are no calls.
@@ -148,27 +148,27 @@ impl CallDirectory {
     }
 
     /// The number of separately locked partitions (stripes) of the directory.
-    pub(crate) const fn parts(&self) -> usize {
+    pub(crate) const fn partition_count(&self) -> usize {
         CALL_DIRECTORY_LOCK_STRIPES
     }
 
     /// The calls that have an actor in one partition of the directory.
-    pub(crate) fn part(&self, part: usize) -> Vec<(CallId, CallRef)> {
+    pub(crate) fn list_partition(&self, part: usize) -> Vec<(CallId, CallRef)> {
         let stripe = self.by_id[part % CALL_DIRECTORY_LOCK_STRIPES].lock();
         stripe.iter().filter_map(|(id, place)| Some((*id, place.actor()?.clone()))).collect()
     }
 
     /// Runs `look` on the state of every call. A new call blocks while its partition of the directory is being visited.
-    pub(crate) fn each(&self, mut look: impl FnMut(&CallSlot)) {
+    pub(crate) fn for_each_call(&self, mut look: impl FnMut(&CallSlot)) {
         for stripe in &self.by_id {
             stripe.lock().values().for_each(|place| look(place.slot()));
         }
     }
 
     /// The messages in the mailboxes of all calls.
-    pub(crate) fn queued(&self) -> u64 {
+    pub(crate) fn queued_message_count(&self) -> u64 {
         let mut queued = 0;
-        self.each(|slot| queued += slot.queued());
+        self.for_each_call(|slot| queued += slot.queued_message_count());
         queued
     }
 
@@ -178,13 +178,13 @@ impl CallDirectory {
     /// # Errors
     ///
     /// The error from `spawn`.
-    pub(super) fn adopt<E>(
+    pub(super) fn insert_existing_call<E>(
         &self,
         id: CallId,
         key: Option<InviteKey>,
         spawn: impl FnOnce() -> Result<CallRef, E>,
     ) -> Result<Option<CallRef>, E> {
-        let mut stripe = self.stripe(id).lock();
+        let mut stripe = self.stripe_for_call(id).lock();
         if stripe.contains_key(&id) {
             return Ok(None);
         }
@@ -194,13 +194,13 @@ impl CallDirectory {
         if let Some(key) = key {
             self.by_invite[stripe_of(key.0)].lock().insert(key, id);
         }
-        self.live.fetch_add(1, Ordering::Relaxed);
+        self.live_count.fetch_add(1, Ordering::Relaxed);
         Ok(Some(call))
     }
 
     /// Up to `limit` calls that have an actor, in no order.
     #[must_use]
-    pub fn some(&self, limit: usize) -> Vec<(CallId, CallRef)> {
+    pub fn list_up_to(&self, limit: usize) -> Vec<(CallId, CallRef)> {
         let mut out = Vec::new();
         for stripe in &self.by_id {
             let stripe = stripe.lock();
@@ -213,7 +213,7 @@ impl CallDirectory {
         out
     }
 
-    fn stripe(&self, id: CallId) -> &CallDirectoryStripe<CallId, CallDirectoryEntry> {
+    fn stripe_for_call(&self, id: CallId) -> &CallDirectoryStripe<CallId, CallDirectoryEntry> {
         &self.by_id[stripe_of(id.call)]
     }
 }
@@ -242,23 +242,23 @@ impl VacantInviteEntry<'_> {
     /// # Errors
     ///
     /// The error from `spawn`.
-    pub(super) fn begin<E>(
+    pub(super) fn create_call<E>(
         mut self,
         request: InviteKey,
         spawn: impl FnOnce(InviteLookupKeys) -> Result<(CallId, CallRef), E>,
     ) -> Result<(CallId, CallDirectoryEntry), E> {
         let directory = self.directory;
         let mut requests = directory.by_request[stripe_of(request.0)].lock();
-        let merged = requests.get(&request).and_then(|id| Some((*id, directory.find(*id)?)));
+        let merged = requests.get(&request).and_then(|id| Some((*id, directory.find_call(*id)?)));
         if let Some(found) = merged.filter(|(_, call)| !call.slot().has_ended()) {
             return Ok(found);
         }
         let (id, call) = spawn(InviteLookupKeys { invite: self.key, request })?;
         let call = CallDirectoryEntry::Actor(call);
-        directory.stripe(id).lock().insert(id, call.clone());
+        directory.stripe_for_call(id).lock().insert(id, call.clone());
         self.invites.insert(self.key, id);
         requests.insert(request, id);
-        directory.live.fetch_add(1, Ordering::Relaxed);
+        directory.live_count.fetch_add(1, Ordering::Relaxed);
         Ok((id, call))
     }
 }

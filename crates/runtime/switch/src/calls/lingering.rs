@@ -17,19 +17,20 @@ use std::sync::Arc;
 /// Handles a message for a call without an actor, on the calling thread.
 ///
 /// A panic is contained, as it would be with an actor, and the call is removed. Its CDR is already closed.
-pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message: CallMessage) {
-    if let CallMessageOutcome::Failed(why) = (CallTurnRunner { id, slot, actor: None, here }).take(message) {
+pub(super) fn handle_message(calls: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message: CallMessage) {
+    if let CallMessageOutcome::Failed(why) = (CallTurnRunner { id, slot, actor: None, calls }).process_message(message)
+    {
         tracing::error!(call = %id, reason = %why, "call: panic in an ended call that was kept to answer retransmissions; its state is discarded");
         supervise::worker_failed("call");
     }
 }
 
 /// Handles a call's timer, waking the call if its deadline has passed.
-pub(super) fn ring(here: &Arc<Calls>, id: CallId) {
-    let Some(place) = here.directory.find(id) else { return };
-    match place.slot().timer(|timer| timer.fire(supervise::now().mono)) {
-        CallTimerStatus::Due => drop(place.hand(here, id, CallMessage::Timer, DispatchMode::Inline)),
-        CallTimerStatus::Later(at) => here.timers.arm(at, id),
+pub(super) fn handle_timer(calls: &Arc<Calls>, id: CallId) {
+    let Some(place) = calls.directory.find_call(id) else { return };
+    match place.slot().with_timer(|timer| timer.on_entry_fired(supervise::now().mono)) {
+        CallTimerStatus::Due => drop(place.deliver_message(calls, id, CallMessage::Timer, DispatchMode::Inline)),
+        CallTimerStatus::Later(at) => calls.timers.arm_timer(at, id),
         CallTimerStatus::Obsolete => {}
     }
 }

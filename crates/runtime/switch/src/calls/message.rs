@@ -45,7 +45,8 @@ pub struct CallApiRequest {
 }
 
 pub(super) fn reply_of(call: &::call::Call, refusal: Option<&str>) -> CallControlReply {
-    let (actions, refusal) = (call.actions().to_vec(), refusal.map(str::to_owned));
+    let actions = call.api_actions().to_vec();
+    let refusal = refusal.map(str::to_owned);
     CallControlReply { call: call.id().to_string(), actions, refusal, is_replicated: false }
 }
 

@@ -3,7 +3,7 @@
 use super::call_ref::CallRef;
 use super::message::CallMessage;
 use super::send_permission::CallStanding;
-use super::{Calls, ask};
+use super::{Calls, ask_for_summary};
 use crate::media::MediaRelayControl;
 use ::call::{CallId, Input};
 use std::sync::Arc;
@@ -30,8 +30,9 @@ proto::convert_enum!(RecordingPauseOutcome, PauseOutcome { Done, NotRecorded, No
 
 impl MediaRelayControl {
     /// Records a call's relay session.
-    pub(crate) fn record(&self, id: CallId, me: CallRef, accounts: Vec<String>) {
-        let (Some(session), media) = (me.slot.media(), self.clone()) else { return };
+    pub(crate) fn start_recording(&self, id: CallId, me: CallRef, accounts: Vec<String>) {
+        let Some(session) = me.slot.relay_session() else { return };
+        let media = self.clone();
         let on_loss = Arc::new(move || _ = me.cast(CallMessage::Input(Box::new(Input::RecordingLost))));
         supervise::spawn(async move {
             // A node may take a call a moment before its storage is set up.
@@ -47,13 +48,13 @@ impl MediaRelayControl {
 
 impl Calls {
     /// Sets the storage of recordings. Only the first call has an effect.
-    pub fn record_to(&self, store: Arc<recordings::Store>) {
+    pub fn set_recording_storage(&self, store: Arc<recordings::Store>) {
         let _ = self.effects.media.recordings.set(store);
     }
 
     /// The storage of recordings, once it is set.
     #[must_use]
-    pub fn recordings(&self) -> Option<&Arc<recordings::Store>> {
+    pub fn recording_storage(&self) -> Option<&Arc<recordings::Store>> {
         self.effects.media.recordings.get()
     }
 
@@ -65,27 +66,33 @@ impl Calls {
         is_paused: bool,
         account: Option<String>,
     ) -> Option<RecordingPauseOutcome> {
-        let call = self.directory.find(id)?.actor().filter(|call| !call.slot.has_left())?.clone();
-        let summary = ask(&call).await.filter(|summary| summary.state != "clearing")?;
+        let call = self.directory.find_call(id)?.actor().filter(|call| !call.slot.has_left())?.clone();
+        let summary = ask_for_summary(&call).await.filter(|summary| summary.state != "clearing")?;
         if summary.recording.is_none_or(|state| account.as_ref().is_some_and(|own| !state.accounts.contains(own))) {
             return Some(RecordingPauseOutcome::NotRecorded);
         }
-        let before = call.slot.replica(|replica| replica.number());
+        let before = call.slot.with_replica_tracker(|replica| replica.latest_checkpoint_number());
         let of_account = |account| Input::PauseAccountRecording { account, is_paused };
         call.cast(CallMessage::Input(Box::new(account.map_or(Input::PauseRecording(is_paused), of_account))));
         // The reply follows the turn that has handled the request.
-        ask(&call).await?;
+        ask_for_summary(&call).await?;
         let replicated = async {
-            while ask(&call).await.and_then(|summary| summary.recording).is_some_and(|state| state.is_pending) {
+            while ask_for_summary(&call)
+                .await
+                .and_then(|summary| summary.recording)
+                .is_some_and(|state| state.is_pending)
+            {
                 sleep(RECORDING_PAUSE_POLL_INTERVAL).await;
             }
-            while self.replication.has_backup(id) && !call.slot.replica(|replica| replica.is_kept_after(before)) {
+            while self.replication.has_standby(id)
+                && !call.slot.with_replica_tracker(|replica| replica.has_acknowledged_newer(before))
+            {
                 sleep(RECORDING_PAUSE_POLL_INTERVAL).await;
             }
         };
         // A call that is moving has already been packed for its next node, and that of a fenced node may be elsewhere.
         let now = supervise::now().mono;
-        let is_safe = CallStanding::of(self, &call.slot, now).permission() == ownership::Permission::Free
+        let is_safe = CallStanding::of_slot(self, &call.slot, now).permission() == ownership::Permission::Free
             && timeout(RECORDING_PAUSE_STANDBY_TIMEOUT, replicated).await.is_ok();
         Some(if is_safe { RecordingPauseOutcome::Done } else { RecordingPauseOutcome::NotReplicated })
     }

@@ -10,23 +10,31 @@ use routing::AttemptTarget;
 
 /// Forwards a new call to another node if `effect` requests a channel on a trunk that only other nodes can reach.
 /// Returns `true` if it did, and the call must then be dropped here.
-pub(super) fn passes_on(here: &Calls, id: CallId, slot: &CallSlot, call: &Call, effect: &Effect) -> bool {
+pub(super) fn forward_if_trunk_is_elsewhere(
+    calls: &Calls,
+    id: CallId,
+    slot: &CallSlot,
+    call: &Call,
+    effect: &Effect,
+) -> bool {
     let Effect::AcquireEgress { target: AttemptTarget::Trunk(egress), .. } = effect else { return false };
-    let (cluster, reports) = (&here.cluster, here.cluster.reach.reports());
-    if !reports.misses(cluster.me(), &egress.name) {
+    let cluster = &calls.cluster;
+    let reports = calls.cluster.reachability.reports();
+    if !reports.misses(cluster.own_node_id(), &egress.name) {
         return false;
     }
-    let (Some(key), Some((invite, flow))) = (slot.key, slot.fresh_invite()) else { return false };
+    let (Some(key), Some((invite, flow))) = (slot.key, slot.invite_before_first_checkpoint()) else { return false };
     // Forward only once: reachability reports may be stale, so a second hop could form a loop. A caller authenticated
     // by client certificate cannot be forwarded.
-    if flow.edge != 0 || here.effects.outlet.transports.names(&flow).is_some() {
+    if flow.edge != 0 || calls.effects.sip_sender.transports.names(&flow).is_some() {
         return false;
     }
-    let trunks: Vec<&str> = call.channels().chain([egress]).map(|trunk| &*trunk.name).collect();
-    let mut nodes = cluster.in_service();
+    let trunks: Vec<&str> = call.trunks_with_channels().chain([egress]).map(|trunk| &*trunk.name).collect();
+    let mut nodes = cluster.nodes_in_service();
     nodes.retain(|node| !reports.misses(*node, &egress.name));
-    let node = reports.better_than(cluster.me(), &nodes, &trunks, id.call);
-    let is_passed = node.is_some_and(|node| here.elsewhere.pass_to(cluster, node, key, &invite, flow, &[]));
+    let node = reports.better_than(cluster.own_node_id(), &nodes, &trunks, id.call);
+    let is_passed =
+        node.is_some_and(|node| calls.invite_forwarder.forward_to_node(cluster, node, key, &invite, flow, &[]));
     if is_passed {
         metrics::counter!("tandem_calls_redirected_total", "stage" => "new").increment(1);
     }

@@ -24,18 +24,18 @@ impl ReplicationHost for Arc<Calls> {
         &self.replication
     }
 
-    fn partitions(&self) -> usize {
-        self.directory.parts()
+    fn partition_count(&self) -> usize {
+        self.directory.partition_count()
     }
 
-    fn partition(&self, index: usize) -> Vec<(CallId, SharedCall)> {
-        self.directory.part(index).into_iter().map(|(id, call)| (id, call.slot as SharedCall)).collect()
+    fn list_partition(&self, index: usize) -> Vec<(CallId, SharedCall)> {
+        self.directory.list_partition(index).into_iter().map(|(id, call)| (id, call.slot as SharedCall)).collect()
     }
 
-    fn resume(&self, call: CallId, is_inline: bool) {
-        let Some(entry) = self.directory.find(call) else { return };
+    fn resume_call(&self, call: CallId, is_inline: bool) {
+        let Some(entry) = self.directory.find_call(call) else { return };
         if is_inline {
-            entry.hand(self, call, CallMessage::Kept, DispatchMode::Inline);
+            entry.deliver_message(self, call, CallMessage::Kept, DispatchMode::Inline);
         } else if let Some(actor) = entry.actor() {
             actor.cast(CallMessage::Kept);
         }
@@ -52,11 +52,11 @@ impl ReplicationHost for Arc<Calls> {
 
 impl ReplicatedCall for CallSlot {
     fn lock_replica(&self, work: &mut dyn FnMut(&mut CallReplicaTracker)) {
-        self.replica(work);
+        self.with_replica_tracker(work);
     }
 
-    fn checkpoint(&self, now: Now) -> Option<(bytes::Bytes, Instant)> {
-        self.checkpoint(now)
+    fn latest_checkpoint(&self, now: Now) -> Option<(bytes::Bytes, Instant)> {
+        self.restorable_checkpoint(now)
     }
 
     fn is_in_doubt(&self, incarnation: u64) -> bool {

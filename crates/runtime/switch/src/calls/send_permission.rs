@@ -15,17 +15,17 @@ pub(super) struct CallStanding {
 }
 
 impl CallStanding {
-    pub(super) fn of(here: &Calls, slot: &CallSlot, now: Instant) -> Self {
+    pub(super) fn of_slot(calls: &Calls, slot: &CallSlot, now: Instant) -> Self {
         let mut state = slot.ownership();
         // No other node can take over a call that was never replicated.
-        let Some(incarnation) = slot.replicated_in() else { return Self { state, lease: Lease::Held } };
-        let mut lease = if here.cluster.holds_lease(now) { Lease::Held } else { Lease::Lost };
-        let was_fenced = incarnation != here.cluster.incarnation();
+        let Some(incarnation) = slot.replicated_in_incarnation() else { return Self { state, lease: Lease::Held } };
+        let mut lease = if calls.cluster.holds_lease(now) { Lease::Held } else { Lease::Lost };
+        let was_fenced = incarnation != calls.cluster.incarnation();
         if was_fenced {
             state.handle(Input::Fenced, lease);
         }
         // A call that began after a stall cannot have been taken over during it.
-        if (was_fenced || lease == Lease::Lost) && here.stall.has_just_woken(slot.began, now) {
+        if (was_fenced || lease == Lease::Lost) && calls.stall.has_just_woken(slot.began, now) {
             lease = Lease::Stalled;
         }
         Self { state, lease }
@@ -38,14 +38,14 @@ impl CallStanding {
 
 /// Whether a call may report to the other calls of its bridge. A copy that another node may have taken over must not
 /// end them on its own initiative.
-pub(super) fn may_report(permission: Permission, ends_unasked: bool) -> bool {
+pub(super) fn may_report_to_bridge(permission: Permission, ends_unasked: bool) -> bool {
     permission == Permission::Free || (permission == Permission::Restricted && !ends_unasked)
 }
 
 /// Whether an effect must wait until this node is known to own the call, because it sends an in-dialog request that no
 /// party has `asked` for. OPTIONS changes nothing.
-pub(super) fn holds_back(permission: Permission, effect: &Effect, asked: bool) -> bool {
-    let Effect::Send { outline, to, .. } = effect else { return false };
-    let changes_dialog = outline.is_within && (outline.method != sip::Method::Options || to.is_between_calls());
-    permission == Permission::Restricted && !asked && changes_dialog && !effect.reports_cut_off()
+pub(super) fn must_wait_for_ownership(permission: Permission, effect: &Effect, asked: bool) -> bool {
+    let Effect::Send { outline: summary, to, .. } = effect else { return false };
+    let changes_dialog = summary.is_within && (summary.method != sip::Method::Options || to.is_between_calls());
+    permission == Permission::Restricted && !asked && changes_dialog && !effect.only_stops_linked_billing()
 }

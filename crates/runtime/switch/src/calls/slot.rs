@@ -57,7 +57,7 @@ impl CallStage {
 #[derive(Default)]
 pub struct CallSlot {
     /// The number of messages queued or being handled.
-    pending: AtomicU32,
+    pending_messages: AtomicU32,
     /// The index of the call's [`CallStage`] in [`CallStage::ALL`]; changed only while the call processes an input.
     stage: AtomicU8,
     /// The index of the call's [`ownership::State`], by default that of an owner. It is changed only while the call
@@ -75,7 +75,7 @@ pub struct CallSlot {
     /// The key of the initial INVITE.
     pub(super) key: Option<InviteKey>,
     /// The key that identifies the initial INVITE even if a proxy sends it again over another path.
-    pub(super) request: Option<InviteKey>,
+    pub(super) request_key: Option<InviteKey>,
     /// When the call began on this node; [`Instant::ORIGIN`] for a restored call.
     pub(super) began: Instant,
 }
@@ -87,7 +87,7 @@ pub(crate) struct CallTurnState {
     pub(super) call: Option<Box<Call>>,
     /// The call's tracing span, created at its first input if per-call spans are used.
     pub(super) span: Option<Span>,
-    pub(crate) memory: CallData,
+    pub(crate) data: CallData,
 }
 
 /// The node's data about a call that is kept from one of its inputs to the next.
@@ -95,9 +95,9 @@ pub(crate) struct CallTurnState {
 pub(crate) struct CallData {
     /// An effect held back while this node has no lease (permission from the cluster to act for its calls). All later
     /// effects wait behind it.
-    pub(super) stash: Option<Box<Effect>>,
+    pub(super) held_effect: Option<Box<Effect>>,
     /// The 100 Trying while it waits for the call to be stored, and the time by which that must begin.
-    pub(super) trying: Option<Box<(Effect, Instant)>>,
+    pub(super) held_trying: Option<Box<HeldTrying>>,
     /// Finished CDR rows that another node may write as well. They are held until the call is known to belong to this
     /// node.
     pub(super) held_rows: Vec<CdrRow>,
@@ -133,6 +133,13 @@ pub(crate) struct TentativeTakeover {
     pub(crate) rows: Vec<CdrOperation>,
 }
 
+/// A 100 Trying that waits for its call to be stored.
+pub(super) struct HeldTrying {
+    pub(super) effect: Effect,
+    /// When it is sent anyway.
+    pub(super) due: Instant,
+}
+
 /// A 487 that waits until its call is known to be this node's.
 pub(super) struct HeldCancellation {
     pub(super) response: sip::Message,
@@ -148,13 +155,13 @@ impl CallTurnState {
     }
 
     /// The SIP users in the call.
-    pub(super) fn lines(&self) -> BlfUsers {
-        self.call.as_ref().map_or_else(BlfUsers::new, |call| call.lines())
+    pub(super) fn blf_users(&self) -> BlfUsers {
+        self.call.as_ref().map_or_else(BlfUsers::new, |call| call.blf_users())
     }
 
     /// How the call depends on the sockets of another node.
     pub(crate) fn dependence_on(&self, node: placement::NodeId) -> Option<EdgeNodeDependence> {
-        self.call.as_ref()?.dependence_on(node)
+        self.call.as_ref()?.dependence_on_node(node)
     }
 
     /// Takes the snapshot from which the call is restored if it panics on its next input. `written` is the time of its
@@ -162,7 +169,7 @@ impl CallTurnState {
     ///
     /// The snapshot replaces that checkpoint, and restoring it adds the time since `written`. So its durations must be
     /// measured up to `written`, not up to `now`.
-    fn crash_state(&self, written: Instant, now: Now) -> CallPanicRecoveryState {
+    fn panic_recovery_state(&self, written: Instant, now: Now) -> CallPanicRecoveryState {
         let state = self.call.as_ref().and_then(|call| call.snapshot(now.back_to(written)));
         state
             .map_or(CallPanicRecoveryState::Nothing, |state| CallPanicRecoveryState::Snapshot(Box::new(state), written))
@@ -184,7 +191,7 @@ struct SharedCallState {
     unbilled: UnbilledLegs,
     is_watched: bool,
     /// The relay session, once there is one.
-    media: Option<relay::SessionId>,
+    relay_session: Option<relay::SessionId>,
     timer: CallTimer,
     replica: CallReplicaTracker,
 }
@@ -197,10 +204,10 @@ impl CallSlot {
     }
 
     /// Creates the per-call state for a new call that is about to receive the INVITE with these keys.
-    pub(super) fn beginning(keys: Option<InviteLookupKeys>, call: Call, began: Instant) -> Self {
+    pub(super) fn for_new_invite(keys: Option<InviteLookupKeys>, call: Call, began: Instant) -> Self {
         let turn = CallTurnState { call: Some(Box::new(call)), ..CallTurnState::default() };
-        let (key, request) = keys.map(|keys| (keys.invite, keys.request)).unzip();
-        Self { key, request, began, turn: Mutex::new(turn), ..Self::default() }
+        let (key, request_key) = keys.map(|keys| (keys.invite, keys.request)).unzip();
+        Self { key, request_key, began, turn: Mutex::new(turn), ..Self::default() }
     }
 
     /// The call's lifecycle stage on this node.
@@ -232,7 +239,7 @@ impl CallSlot {
 
     /// The call's ownership now that this node has this `incarnation`. A call learns of a fence only with its next
     /// input, so that rejoining need not visit every call.
-    pub(crate) fn ownership_in(&self, incarnation: u64) -> ownership::State {
+    pub(crate) fn ownership_in_incarnation(&self, incarnation: u64) -> ownership::State {
         let mut state = self.ownership();
         if self.is_of_former_incarnation(incarnation) {
             state.handle(ownership::Input::Fenced, ownership::Lease::Lost);
@@ -251,50 +258,50 @@ impl CallSlot {
         if self.stage() != CallStage::Ended {
             return !self.has_ended();
         }
-        let turn = self.turn();
-        let is_row_stashed = matches!(turn.memory.stash.as_deref(), Some(Effect::Record(_)));
+        let turn = self.lock_for_turn();
+        let is_row_stashed = matches!(turn.data.held_effect.as_deref(), Some(Effect::Record(_)));
         is_row_stashed || turn.call.as_deref().is_some_and(Call::has_unwritten_rows)
     }
 
     /// Locks the call to process one input (a turn). The caller must not hold a lock or be in any call's turn.
-    pub(crate) fn turn(&self) -> MutexGuard<'_, CallTurnState> {
+    pub(crate) fn lock_for_turn(&self) -> MutexGuard<'_, CallTurnState> {
         self.turn.lock()
     }
 
     /// Locks the call to process one input, like `turn`, but returns `None` instead of waiting if the call is already
     /// locked.
-    pub(super) fn try_turn(&self) -> Option<MutexGuard<'_, CallTurnState>> {
+    pub(super) fn try_lock_for_turn(&self) -> Option<MutexGuard<'_, CallTurnState>> {
         self.turn.try_lock()
     }
 
     /// Counts a message that is about to be queued for the call. Returns `false` if the message is subject to the queue
     /// limit (`is_bounded`) and the queue is full.
-    pub(super) fn expect(&self, is_bounded: bool) -> bool {
-        let fits = self.pending.fetch_add(1, Ordering::Relaxed) < MAX_QUEUED_MESSAGES_PER_CALL || !is_bounded;
+    pub(super) fn count_queued_message(&self, is_bounded: bool) -> bool {
+        let fits = self.pending_messages.fetch_add(1, Ordering::Relaxed) < MAX_QUEUED_MESSAGES_PER_CALL || !is_bounded;
         if !fits {
-            self.taken();
+            self.uncount_queued_message();
         }
         fits
     }
 
     /// Claims the call for handling a message on the current thread, and counts that message as pending. Returns
     /// `false`, counting nothing, if another message is queued or being handled.
-    pub(super) fn expect_none_before(&self) -> bool {
-        self.pending.compare_exchange(0, 1, Ordering::AcqRel, Ordering::Relaxed).is_ok()
+    pub(super) fn claim_if_idle(&self) -> bool {
+        self.pending_messages.compare_exchange(0, 1, Ordering::AcqRel, Ordering::Relaxed).is_ok()
     }
 
     /// Decrements the call's count of pending messages, after one was handled or dropped.
-    pub(super) fn taken(&self) {
-        self.pending.fetch_sub(1, Ordering::AcqRel);
+    pub(super) fn uncount_queued_message(&self) {
+        self.pending_messages.fetch_sub(1, Ordering::AcqRel);
     }
 
     /// The messages that are queued or being handled.
-    pub(crate) fn queued(&self) -> u64 {
-        self.pending.load(Ordering::Relaxed).into()
+    pub(crate) fn queued_message_count(&self) -> u64 {
+        self.pending_messages.load(Ordering::Relaxed).into()
     }
 
     /// Accesses the call's replication state.
-    pub(crate) fn replica<R>(&self, work: impl FnOnce(&mut CallReplicaTracker) -> R) -> R {
+    pub(crate) fn with_replica_tracker<R>(&self, work: impl FnOnce(&mut CallReplicaTracker) -> R) -> R {
         let mut shared = self.shared.lock();
         let result = work(&mut shared.replica);
         self.is_replicated.store(shared.replica.incarnation().is_some(), Ordering::Release);
@@ -302,83 +309,83 @@ impl CallSlot {
     }
 
     /// Runs `work` on the call's replication state. Returns `None` if the call was never replicated.
-    fn replicated<R>(&self, work: impl FnOnce(&mut CallReplicaTracker) -> Option<R>) -> Option<R> {
-        if self.is_replicated.load(Ordering::Acquire) { self.replica(work) } else { None }
+    fn with_tracker_if_replicated<R>(&self, work: impl FnOnce(&mut CallReplicaTracker) -> Option<R>) -> Option<R> {
+        if self.is_replicated.load(Ordering::Acquire) { self.with_replica_tracker(work) } else { None }
     }
 
     /// This node's incarnation (membership period) at the time when the call was replicated, if it ever was.
-    pub(crate) fn replicated_in(&self) -> Option<u64> {
-        self.replicated(|replica| replica.incarnation())
+    pub(crate) fn replicated_in_incarnation(&self) -> Option<u64> {
+        self.with_tracker_if_replicated(|replica| replica.incarnation())
     }
 
     /// Whether the call was replicated in an incarnation (membership period) of this node other than `incarnation`.
     pub(crate) fn is_of_former_incarnation(&self, incarnation: u64) -> bool {
-        self.replicated_in().is_some_and(|then| then != incarnation)
+        self.replicated_in_incarnation().is_some_and(|then| then != incarnation)
     }
 
     /// Whether another node may have taken this call over: it is still active here, but was replicated before this node
     /// was fenced (excluded from the cluster) and rejoined as incarnation `incarnation`. The other nodes must then
     /// confirm that none of them has the call.
     pub(crate) fn is_in_doubt(&self, incarnation: u64) -> bool {
-        self.ownership_in(incarnation).is_in_doubt()
+        self.ownership_in_incarnation(incarnation).is_in_doubt()
     }
 
     /// Until when the call's effects are held back to wait for the standby's acknowledgement of a checkpoint.
     pub(super) fn held_until(&self) -> Option<Instant> {
-        self.replicated(|replica| replica.held_until())
+        self.with_tracker_if_replicated(|replica| replica.held_until())
     }
 
     /// Stops holding back the call's effects once the wait for the standby has timed out. Returns whether they proceed
     /// although the checkpoint is unacknowledged.
     pub(super) fn stop_waiting(&self, now: Instant) -> bool {
-        self.replicated(|replica| replica.stop_waiting(now).then_some(())).is_some()
+        self.with_tracker_if_replicated(|replica| replica.stop_waiting(now).then_some(())).is_some()
     }
 }
 
 /// Recovery after a panic.
 impl CallSlot {
     /// Stores the state from which the call is restored after a panic.
-    pub(super) fn set_crash(&self, crash: CallPanicRecoveryState) {
+    pub(super) fn set_panic_recovery_state(&self, crash: CallPanicRecoveryState) {
         self.shared.lock().crash = crash;
     }
 
     /// Removes and returns the state from which the call is restored after a panic.
-    pub(super) fn take_crash(&self) -> CallPanicRecoveryState {
+    pub(super) fn take_panic_recovery_state(&self) -> CallPanicRecoveryState {
         std::mem::take(&mut self.shared.lock().crash)
     }
 
     /// The initial INVITE and its flow, as long as the call has written no checkpoint.
-    pub(super) fn fresh_invite(&self) -> Option<(Bytes, sip::Flow)> {
+    pub(super) fn invite_before_first_checkpoint(&self) -> Option<(Bytes, sip::Flow)> {
         let CallPanicRecoveryState::Invite(bytes, flow) = &self.shared.lock().crash else { return None };
         Some((bytes.clone(), *flow))
     }
 
     /// Whether no separate snapshot is kept for recovery from a panic, because the idle call itself serves as one.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
+    pub fn serves_as_own_snapshot(&self) -> bool {
         matches!(self.shared.lock().crash, CallPanicRecoveryState::Whole(_))
     }
 
     /// The call's restorable checkpoint and its time; `None` if it has none yet or has ended. The caller must not hold
     /// a lock or be processing any call's input.
-    pub(crate) fn checkpoint(&self, now: Now) -> Option<(Bytes, Instant)> {
+    pub(crate) fn restorable_checkpoint(&self, now: Now) -> Option<(Bytes, Instant)> {
         let is_whole = |shared: &SharedCallState| matches!(shared.crash, CallPanicRecoveryState::Whole(_));
         if let Some(mut shared) = Some(self.shared.lock()).filter(|shared| !is_whole(shared)) {
-            return shared.crash.checkpoint();
+            return shared.crash.checkpoint_bytes();
         }
         let turn = self.turn.lock();
         let mut shared = self.shared.lock();
         // The call may have processed an input meanwhile.
         if let CallPanicRecoveryState::Whole(written) = shared.crash {
-            shared.crash = turn.crash_state(written, now);
+            shared.crash = turn.panic_recovery_state(written, now);
         }
-        shared.crash.checkpoint()
+        shared.crash.checkpoint_bytes()
     }
 
     /// Frees the memory of a long-idle call's serialised checkpoint, which can be recreated from the call itself.
     pub(crate) fn drop_cached_checkpoint(&self, now: Instant) {
         // Skip a call that is processing an input, since its state may be inconsistent.
-        let Some(_idle) = self.try_turn() else { return };
+        let Some(_idle) = self.try_lock_for_turn() else { return };
         let mut shared = self.shared.lock();
         if let CallPanicRecoveryState::Checkpoint(_, written) = shared.crash
             && now.since(written) > CHECKPOINT_CACHE_TTL
@@ -389,16 +396,16 @@ impl CallSlot {
 
     /// Takes a snapshot for recovery from a panic before the call processes an input, unless one already exists.
     /// Returns the time of the last checkpoint if it took one.
-    pub(super) fn rise(&self, turn: &CallTurnState) -> Option<Instant> {
+    pub(super) fn snapshot_before_input(&self, turn: &CallTurnState) -> Option<Instant> {
         let mut shared = self.shared.lock();
         let CallPanicRecoveryState::Whole(written) = shared.crash else { return None };
-        shared.crash = turn.crash_state(written, supervise::now());
+        shared.crash = turn.panic_recovery_state(written, supervise::now());
         Some(written)
     }
 
     /// Drops the recovery snapshot after the call has processed an input successfully. A checkpoint of this same state
     /// that was serialised meanwhile is kept for a while ([`Self::let_go`]).
-    pub(super) fn rest(&self, since: Instant) {
+    pub(super) fn drop_snapshot_after_input(&self, since: Instant) {
         let mut shared = self.shared.lock();
         if !matches!(shared.crash, CallPanicRecoveryState::Checkpoint(_, written) if written == since) {
             shared.crash = CallPanicRecoveryState::Whole(since);
@@ -418,7 +425,7 @@ impl CallSlot {
 /// The resources that the call holds.
 impl CallSlot {
     /// Records that the call has acquired a channel of `trunk`; returns `false` if the call was already removed.
-    pub(crate) fn took(&self, trunk: &Arc<str>) -> bool {
+    pub(crate) fn add_channel(&self, trunk: &Arc<str>) -> bool {
         let mut shared = self.shared.lock();
         if !shared.is_forgotten {
             shared.channels.push(Arc::clone(trunk));
@@ -432,13 +439,13 @@ impl CallSlot {
 
     /// Whether the call holds a channel or media. One that has ended and only awaits an ACK or retransmission has
     /// released everything.
-    pub(crate) fn holds_any(&self) -> bool {
+    pub(crate) fn holds_channel_or_media(&self) -> bool {
         let shared = self.shared.lock();
-        shared.media.is_some() || !shared.channels.is_empty()
+        shared.relay_session.is_some() || !shared.channels.is_empty()
     }
 
     /// How many channels of a trunk the call holds.
-    pub(crate) fn holds(&self, trunk: &str) -> usize {
+    pub(crate) fn count_channels_of(&self, trunk: &str) -> usize {
         self.shared.lock().channels.iter().filter(|held| ***held == *trunk).count()
     }
 
@@ -453,7 +460,7 @@ impl CallSlot {
     }
 
     /// Removes and returns the first channel that `is_spare` selects, given its name and the names before it.
-    pub(crate) fn take_pool(&self, is_spare: impl Fn(&Name, &[Name]) -> bool) -> Option<Name> {
+    pub(crate) fn take_spare_pool_channel(&self, is_spare: impl Fn(&Name, &[Name]) -> bool) -> Option<Name> {
         if !self.has_pool.load(Ordering::Relaxed) {
             return None;
         }
@@ -464,7 +471,7 @@ impl CallSlot {
 
     /// Removes one channel of `trunk` from those that the call holds; returns `false` if it holds none.
     #[must_use]
-    pub(crate) fn gave(&self, trunk: &str) -> bool {
+    pub(crate) fn remove_channel(&self, trunk: &str) -> bool {
         let mut shared = self.shared.lock();
         let place = shared.channels.iter().position(|held| **held == *trunk);
         place.map(|place| shared.channels.swap_remove(place)).is_some()
@@ -477,7 +484,7 @@ impl CallSlot {
 
     /// Returns all channels that the call still holds, for the caller to release, and marks the call as removed.
     #[must_use]
-    pub(crate) fn gave_all(&self) -> SmallVec<[Arc<str>; 2]> {
+    pub(crate) fn take_channels_and_mark_removed(&self) -> SmallVec<[Arc<str>; 2]> {
         let mut shared = self.shared.lock();
         shared.is_forgotten = true;
         std::mem::take(&mut shared.channels)
@@ -495,49 +502,49 @@ impl CallSlot {
         if shared.is_forgotten {
             return Some(reservation);
         }
-        shared.reservations.add(attempt, account, reservation);
+        shared.reservations.add_reservation(attempt, account, reservation);
         None
     }
 
     /// Accesses the legs' credit reservations.
-    pub(crate) fn reservations<R>(&self, work: impl FnOnce(&mut CallCreditReservations) -> R) -> R {
+    pub(crate) fn with_reservations<R>(&self, work: impl FnOnce(&mut CallCreditReservations) -> R) -> R {
         work(&mut self.shared.lock().reservations)
     }
 
     /// Runs `work` on the call's answered, chargeable legs that have no final CDR yet.
-    pub(crate) fn unbilled<R>(&self, work: impl FnOnce(&mut UnbilledLegs) -> R) -> R {
+    pub(crate) fn with_unbilled_legs<R>(&self, work: impl FnOnce(&mut UnbilledLegs) -> R) -> R {
         work(&mut self.shared.lock().unbilled)
     }
 
     /// Whether fraud control counts a leg of the call.
-    pub(crate) fn is_watched(&self) -> bool {
+    pub(crate) fn is_watched_for_fraud(&self) -> bool {
         self.shared.lock().is_watched
     }
 
-    pub(crate) fn set_watched(&self) {
+    pub(crate) fn set_watched_for_fraud(&self) {
         self.shared.lock().is_watched = true;
     }
 
     /// The call's media relay session, if it has one.
-    pub(crate) fn media(&self) -> Option<relay::SessionId> {
-        self.shared.lock().media
+    pub(crate) fn relay_session(&self) -> Option<relay::SessionId> {
+        self.shared.lock().relay_session
     }
 
     /// Records the call's media relay session.
-    pub(crate) fn set_media(&self, session: relay::SessionId) {
-        self.shared.lock().media = Some(session);
+    pub(crate) fn set_relay_session(&self, session: relay::SessionId) {
+        self.shared.lock().relay_session = Some(session);
     }
 
     /// Removes and returns the call's media relay session.
-    pub(crate) fn take_media(&self) -> Option<relay::SessionId> {
-        self.shared.lock().media.take()
+    pub(crate) fn take_relay_session(&self) -> Option<relay::SessionId> {
+        self.shared.lock().relay_session.take()
     }
 }
 
 /// The call's timer.
 impl CallSlot {
     /// Runs `action` on the call's timer.
-    pub(super) fn timer<R>(&self, action: impl FnOnce(&mut CallTimer) -> R) -> R {
+    pub(super) fn with_timer<R>(&self, action: impl FnOnce(&mut CallTimer) -> R) -> R {
         action(&mut self.shared.lock().timer)
     }
 }
@@ -554,26 +561,28 @@ mod tests {
     fn cached_checkpoint_is_dropped_when_idle_but_never_during_a_turn() {
         let slot = CallSlot::default();
         let is_written = || matches!(slot.shared.lock().crash, CallPanicRecoveryState::Checkpoint(..));
-        slot.set_crash(CallPanicRecoveryState::Checkpoint(Bytes::from_static(b"state"), at(10)));
+        slot.set_panic_recovery_state(CallPanicRecoveryState::Checkpoint(Bytes::from_static(b"state"), at(10)));
         slot.drop_cached_checkpoint(at(14));
         assert!(is_written(), "it has not been quiet for long");
-        let turn = slot.turn();
+        let turn = slot.lock_for_turn();
         slot.drop_cached_checkpoint(at(15));
         assert!(is_written(), "it may break in this turn");
         drop(turn);
         slot.drop_cached_checkpoint(at(15));
         assert!(matches!(slot.shared.lock().crash, CallPanicRecoveryState::Whole(written) if written == at(10)));
-        assert!(slot.checkpoint(supervise::now()).is_none(), "there is no call any more");
+        assert!(slot.restorable_checkpoint(supervise::now()).is_none(), "there is no call any more");
         assert!(matches!(slot.shared.lock().crash, CallPanicRecoveryState::Nothing));
     }
 
     #[test]
     fn forgotten_call_releases_its_resources_and_acquires_no_more() {
-        let (slot, trunk, account) = (CallSlot::default(), Arc::from("trunk"), Name::from("account"));
-        assert!(slot.took(&trunk) && slot.add_reservation(1, &account, Reservation::default()).is_none());
-        assert_eq!(slot.gave_all().len(), 1);
-        assert!(!slot.took(&trunk) && slot.add_reservation(2, &account, Reservation::default()).is_some());
-        assert_eq!(slot.reservations(CallCreditReservations::take_all).len(), 1);
+        let slot = CallSlot::default();
+        let trunk = Arc::from("trunk");
+        let account = Name::from("account");
+        assert!(slot.add_channel(&trunk) && slot.add_reservation(1, &account, Reservation::default()).is_none());
+        assert_eq!(slot.take_channels_and_mark_removed().len(), 1);
+        assert!(!slot.add_channel(&trunk) && slot.add_reservation(2, &account, Reservation::default()).is_some());
+        assert_eq!(slot.with_reservations(CallCreditReservations::take_all).len(), 1);
     }
 
     #[test]
@@ -590,10 +599,10 @@ mod tests {
     #[test]
     fn peer_messages_are_bounded_but_requested_results_are_always_queued() {
         let slot = CallSlot::default();
-        assert!(slot.expect_none_before() && !slot.expect_none_before(), "one is being handled");
-        assert_eq!((0..100).filter(|_| slot.expect(true)).count(), 63);
-        assert!(slot.expect(false));
-        (0..65).for_each(|_| slot.taken());
-        assert!(slot.expect_none_before());
+        assert!(slot.claim_if_idle() && !slot.claim_if_idle(), "one is being handled");
+        assert_eq!((0..100).filter(|_| slot.count_queued_message(true)).count(), 63);
+        assert!(slot.count_queued_message(false));
+        (0..65).for_each(|_| slot.uncount_queued_message());
+        assert!(slot.claim_if_idle());
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! With a generic subscriber, each call has one span, created in its first turn and entered in every turn. Entering a
 //! span touches cold memory several times per turn, although few turns log anything. A subscriber that calls
-//! [`use_lazy_spans`] instead queries [`turn`] for each line and creates the span on demand.
+//! [`use_lazy_spans`] instead queries [`current_call_id`] for each line and creates the span on demand.
 
 use ::call::CallId;
 use std::cell::Cell;
@@ -23,32 +23,32 @@ pub fn use_lazy_spans() {
 
 /// The ID of the call whose input this thread is processing. Always `None` unless per-call tracing spans are disabled.
 #[must_use]
-pub fn turn() -> Option<CallId> {
+pub fn current_call_id() -> Option<CallId> {
     CURRENT_CALL.get()
 }
 
 /// A call's root span. It has error level, so that it is enabled whenever any logging is.
-fn of(id: CallId) -> Span {
+fn root_span(id: CallId) -> Span {
     tracing::error_span!(parent: None, "call", call = %id)
 }
 
 /// Marks the current thread as processing a call, until dropped.
 #[derive(Debug)]
 pub struct CurrentCallGuard {
-    before: Option<CallId>,
+    previous_call: Option<CallId>,
 }
 
 impl CurrentCallGuard {
     /// Marks this thread as processing the call.
     #[must_use]
-    pub fn of(id: CallId) -> Self {
-        Self { before: CURRENT_CALL.replace(Some(id)) }
+    pub fn enter_call(id: CallId) -> Self {
+        Self { previous_call: CURRENT_CALL.replace(Some(id)) }
     }
 }
 
 impl Drop for CurrentCallGuard {
     fn drop(&mut self) {
-        CURRENT_CALL.set(self.before);
+        CURRENT_CALL.set(self.previous_call);
     }
 }
 
@@ -61,9 +61,9 @@ pub(super) enum CallLogScope<'a> {
 }
 
 /// Enters a call's logging context. `span` caches its span, if it has one.
-pub(super) fn enter(span: &mut Option<Span>, id: CallId) -> CallLogScope<'_> {
+pub(super) fn enter_log_scope(span: &mut Option<Span>, id: CallId) -> CallLogScope<'_> {
     if USES_LAZY_SPANS.load(Ordering::Relaxed) {
-        return CallLogScope::Named(CurrentCallGuard::of(id));
+        return CallLogScope::Named(CurrentCallGuard::enter_call(id));
     }
-    CallLogScope::Span(span.get_or_insert_with(|| of(id)).enter())
+    CallLogScope::Span(span.get_or_insert_with(|| root_span(id)).enter())
 }

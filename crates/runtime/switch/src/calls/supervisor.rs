@@ -4,13 +4,13 @@ use super::Calls;
 use super::actor::{CallActor, CallContext, CallStart};
 use super::call_ref::CallRef;
 use super::crash::CallPanicRecoveryState;
-use super::lingering::ring;
-use super::{CallSupervisorSpawnResult, install};
+use super::lingering::handle_timer;
+use super::{CallSupervisorSpawnResult, register_supervisor};
 use crate::random;
 use crate::timers::{TIMER_WHEEL_IDLE_TICK, TIMER_WHEEL_TICK};
 use ::call::CallId;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, ActorStatus, SupervisionEvent};
-use sip::{Message, MessageBuilder};
+use sip::{Message, MessageBuilder, status};
 use std::sync::Arc;
 
 /// The actor that supervises one share of the calls.
@@ -20,8 +20,8 @@ struct CallSupervisor;
 /// actors.
 enum CallSupervisorMessage {}
 
-pub(super) async fn spawn(here: Arc<Calls>, index: usize, supervisor: ActorCell) -> CallSupervisorSpawnResult {
-    let (actor, _) = Actor::spawn_linked(None, CallSupervisor, (here, index), supervisor).await?;
+pub(super) async fn spawn(calls: Arc<Calls>, index: usize, supervisor: ActorCell) -> CallSupervisorSpawnResult {
+    let (actor, _) = Actor::spawn_linked(None, CallSupervisor, (calls, index), supervisor).await?;
     Ok(actor.get_cell())
 }
 
@@ -33,30 +33,30 @@ impl Actor for CallSupervisor {
     async fn pre_start(
         &self,
         myself: ActorRef<CallSupervisorMessage>,
-        (here, index): Self::Arguments,
+        (calls, index): Self::Arguments,
     ) -> Result<Arc<Calls>, ActorProcessingErr> {
-        install(&here, index, myself.get_cell());
+        register_supervisor(&calls, index, myself.get_cell());
         // Clean up the calls that died with this shard's previous instance.
-        for (id, call) in here.directory.some(usize::MAX) {
+        for (id, call) in calls.directory.list_up_to(usize::MAX) {
             if super::shard_of(id) == index && matches!(call.actor.get_status(), ActorStatus::Stopped) {
-                undertake(&here, &myself, id, &call);
+                clean_up_failed_call(&calls, &myself, id, &call);
             }
         }
-        Ok(here)
+        Ok(calls)
     }
 
     async fn handle_supervisor_evt(
         &self,
         myself: ActorRef<CallSupervisorMessage>,
         event: SupervisionEvent,
-        here: &mut Arc<Calls>,
+        calls: &mut Arc<Calls>,
     ) -> Result<(), ActorProcessingErr> {
         let SupervisionEvent::ActorFailed(who, why) = event else { return Ok(()) };
-        let failed = here.directory.some(usize::MAX).into_iter().find(|(_, c)| c.actor.get_id() == who.get_id());
+        let failed = calls.directory.list_up_to(usize::MAX).into_iter().find(|(_, c)| c.actor.get_id() == who.get_id());
         let Some((id, call)) = failed else { return Ok(()) };
         tracing::error!(call = %id, reason = %why, "call: an internal error ended the call; its legs are released and its CDR is closed");
         supervise::worker_failed("call");
-        undertake(here, &myself, id, &call);
+        clean_up_failed_call(calls, &myself, id, &call);
         Ok(())
     }
 }
@@ -64,54 +64,59 @@ impl Actor for CallSupervisor {
 /// Cleans up after a call's actor has failed, by restoring the call from its checkpoint in order to hang up both legs.
 /// This is tried once. Without a checkpoint, or after a second failure, the call is simply removed and its channels and
 /// ports are released.
-fn undertake(here: &Arc<Calls>, myself: &ActorRef<CallSupervisorMessage>, id: CallId, call: &CallRef) {
-    let known = call.slot.checkpoint(supervise::now());
-    let crash = call.slot.take_crash();
+fn clean_up_failed_call(calls: &Arc<Calls>, myself: &ActorRef<CallSupervisorMessage>, id: CallId, call: &CallRef) {
+    let known = call.slot.restorable_checkpoint(supervise::now());
+    let crash = call.slot.take_panic_recovery_state();
     if let Some((checkpoint, written)) = known {
         let slot = Arc::clone(&call.slot);
-        let context = CallContext { id, slot: Arc::clone(&slot), here: Arc::clone(here) };
+        let context = CallContext { id, slot: Arc::clone(&slot), calls: Arc::clone(calls) };
         let arguments = (context, CallStart::Clear { checkpoint, written });
         return match ActorRuntime::spawn_linked_instant(None, CallActor, arguments, myself.get_cell()) {
-            Ok((actor, _)) => here.directory.replace(id, CallRef { actor, slot }),
-            Err(_) => here.give_up(id, &call.slot),
+            Ok((actor, _)) => calls.directory.replace_actor(id, CallRef { actor, slot }),
+            Err(_) => calls.remove_failed_call(id, &call.slot),
         };
     }
-    here.give_up(id, &call.slot);
+    calls.remove_failed_call(id, &call.slot);
     if let CallPanicRecoveryState::Invite(bytes, flow) = crash
         && let Ok(invite) = Message::parse(bytes)
     {
         let invite = invite.from_source(flow.remote);
         let tag = format!("s{:x}", random::seed());
-        here.effects.outlet.send_back(MessageBuilder::response(&invite, 500, None, &tag).finish(), &invite, &flow);
+        calls.effects.sip_sender.send_response(
+            MessageBuilder::response(&invite, status::SERVER_INTERNAL_ERROR, None, &tag).finish(),
+            &invite,
+            &flow,
+        );
     }
 }
 
 /// Starts the task that advances the timer wheel. It skips ticks while no timer is due and no request arrives.
-pub(super) async fn spawn_clock(here: Arc<Calls>, supervisor: ActorCell) -> CallSupervisorSpawnResult {
+pub(super) async fn spawn_timer_task(calls: Arc<Calls>, supervisor: ActorCell) -> CallSupervisorSpawnResult {
     let work = async move {
         loop {
-            if here.stall.tick(supervise::now()) {
-                here.cluster.doubt_lease(supervise::now().mono);
+            if calls.stall.tick(supervise::now()) {
+                calls.cluster.doubt_lease(supervise::now().mono);
             }
-            here.effects.media.relay.follow_lease(|| here.cluster.trusted_lease(supervise::now().mono));
-            let is_busy = here.overload.tick(supervise::now().mono);
-            let has_calls = is_busy || !here.directory.is_empty();
+            calls.effects.media.relay.follow_lease(|| calls.cluster.trusted_lease(supervise::now().mono));
+            let is_busy = calls.overload.measure_scheduler_delay(supervise::now().mono);
+            let has_calls = is_busy || !calls.directory.is_empty();
             raft_store::set_has_calls(has_calls);
             if has_calls {
-                here.effects.trunks.has_calls.notify_one();
+                calls.effects.trunks.has_calls.notify_one();
             }
-            for id in here.timers.turn(supervise::now().mono) {
-                ring(&here, id);
+            for id in calls.timers.take_expired(supervise::now().mono) {
+                handle_timer(&calls, id);
             }
-            let (idle, now) = (supervise::until_tick(TIMER_WHEEL_IDLE_TICK), supervise::now().mono);
-            let pause = if !is_busy && here.timers.may_sleep_until(now + idle) {
+            let idle = supervise::until_tick(TIMER_WHEEL_IDLE_TICK);
+            let now = supervise::now().mono;
+            let pause = if !is_busy && calls.timers.may_sleep_until(now + idle) {
                 idle
             } else {
                 supervise::until_tick(TIMER_WHEEL_TICK)
             };
-            here.stall.expect_gap(pause);
-            here.overload.expect_tick(now + pause);
-            here.timers.sleep(pause).await;
+            calls.stall.expect_gap(pause);
+            calls.overload.expect_tick(now + pause);
+            calls.timers.sleep_until_woken(pause).await;
         }
     };
     Ok(supervise::tasked(Box::pin(work), supervisor).await?)

@@ -16,16 +16,16 @@ use sip::peek::UnparsedMessagePeek;
 use std::sync::{Arc, Weak};
 
 impl LocalCalls for Weak<Calls> {
-    fn find(&self, id: CallId) -> Option<CallDirectoryEntry> {
-        self.upgrade()?.directory.find(id)
+    fn find_call(&self, id: CallId) -> Option<CallDirectoryEntry> {
+        self.upgrade()?.directory.find_call(id)
     }
 
-    fn list(&self) -> Vec<(CallId, CallRef)> {
-        self.upgrade().map(|calls| calls.directory.some(usize::MAX)).unwrap_or_default()
+    fn list_calls(&self) -> Vec<(CallId, CallRef)> {
+        self.upgrade().map(|calls| calls.directory.list_up_to(usize::MAX)).unwrap_or_default()
     }
 
     fn invite_key(&self, invite: &[u8]) -> Option<InviteKey> {
-        Some(self.upgrade()?.directory.key(&UnparsedMessagePeek::of(invite)?.whole()))
+        Some(self.upgrade()?.directory.invite_key(&UnparsedMessagePeek::of(invite)?.whole()))
     }
 
     fn has_invite(&self, key: InviteKey) -> bool {
@@ -36,34 +36,37 @@ impl LocalCalls for Weak<Calls> {
         self.upgrade().is_some_and(|calls| calls.has_supervisor(id))
     }
 
-    fn start(&self, id: CallId, slot: Arc<CallSlot>, call: Box<Call>, alive: Instant) -> bool {
-        self.upgrade().is_some_and(|calls| calls.adopt(id, slot, call, alive).is_ok())
+    fn start_call(&self, id: CallId, slot: Arc<CallSlot>, call: Box<Call>, alive: Instant) -> bool {
+        self.upgrade().is_some_and(|calls| calls.start_taken_over_call(id, slot, call, alive).is_ok())
     }
 
-    fn discard(&self, id: CallId, slot: &CallSlot) {
+    fn discard_slot(&self, id: CallId, slot: &CallSlot) {
         let Some(calls) = self.upgrade() else { return };
-        if calls.directory.find(id).is_some() {
+        if calls.directory.find_call(id).is_some() {
             // The call is already running here with another slot, so leave it in place.
-            calls.effects.give_back(slot);
+            calls.effects.release_all_resources(slot);
         } else {
-            calls.forget(id, slot);
+            calls.remove_call(id, slot);
         }
     }
 
-    fn deliver(&self, id: CallId, message: CallMessage) -> bool {
+    fn deliver_message(&self, id: CallId, message: CallMessage) -> bool {
         let Some(calls) = self.upgrade() else { return false };
-        calls.directory.find(id).is_some_and(|entry| entry.hand(&calls, id, message, DispatchMode::Queued))
+        calls
+            .directory
+            .find_call(id)
+            .is_some_and(|entry| entry.deliver_message(&calls, id, message, DispatchMode::Queued))
     }
 
-    fn replicate(&self, id: CallId, slot: &CallSlot, entry: &ReplicaEntry, alive: Instant) {
+    fn replicate_entry(&self, id: CallId, slot: &CallSlot, entry: &ReplicaEntry, alive: Instant) {
         if let Some(calls) = self.upgrade() {
-            calls.replication.renew(&calls, id, slot, entry, alive);
+            calls.replication.replicate_taken_over_call(&calls, id, slot, entry, alive);
         }
     }
 
     fn release_replica(&self, id: CallId, slot: &CallSlot) {
         if let Some(calls) = self.upgrade() {
-            calls.replication.release(&calls, id, slot);
+            calls.replication.release_replicas(&calls, id, slot);
         }
     }
 
@@ -72,10 +75,10 @@ impl LocalCalls for Weak<Calls> {
     }
 
     fn count_held_cdrs(&self) -> usize {
-        self.upgrade().map_or(0, |calls| calls.holding_cdrs())
+        self.upgrade().map_or(0, |calls| calls.count_calls_holding_cdrs())
     }
 
     fn owes_credit(&self) -> bool {
-        self.upgrade().is_none_or(|calls| settlement::owes(&calls))
+        self.upgrade().is_none_or(|calls| settlement::has_unreported_credit(&calls))
     }
 }

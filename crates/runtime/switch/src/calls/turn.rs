@@ -57,7 +57,7 @@ pub(super) struct CallTurnRunner<'a> {
     pub(super) slot: &'a Arc<CallSlot>,
     /// The mailbox of the call's actor; `None` if the call no longer has an actor.
     pub(super) actor: Option<&'a ActorRef<CallActorMessage>>,
-    pub(super) here: &'a Arc<Calls>,
+    pub(super) calls: &'a Arc<Calls>,
 }
 
 impl CallTurnRunner<'_> {
@@ -65,58 +65,77 @@ impl CallTurnRunner<'_> {
     ///
     /// # Errors
     /// Returns the panic message if the call panics.
-    pub(super) fn begin(&self, call: Box<Call>, take: impl FnOnce(&mut CallTurn<'_>)) -> Result<(), String> {
-        let mut state = self.slot.turn();
-        let trace = std::mem::take(&mut state.memory.trace);
-        let tentative = state.memory.tentative.take();
-        let has_unasked_owner = state.memory.has_unasked_owner;
+    pub(super) fn start_restored_call(
+        &self,
+        call: Box<Call>,
+        take: impl FnOnce(&mut CallTurn<'_>),
+    ) -> Result<(), String> {
+        let mut state = self.slot.lock_for_turn();
+        let trace = std::mem::take(&mut state.data.trace);
+        let tentative = state.data.tentative.take();
+        let has_unasked_owner = state.data.has_unasked_owner;
         *state = CallTurnState {
             call: Some(call),
             span: state.span.take(),
-            memory: CallData { trace, tentative, has_unasked_owner, ..CallData::default() },
+            data: CallData { trace, tentative, has_unasked_owner, ..CallData::default() },
         };
         self.slot.set_stage(CallStage::Live);
-        self.guarded(&mut state, take)
+        self.process_catching_panics(&mut state, take)
     }
 
     /// Processes one message.
-    pub(super) fn take(&self, message: CallMessage) -> CallMessageOutcome {
-        let mut state = self.slot.turn();
+    pub(super) fn process_message(&self, message: CallMessage) -> CallMessageOutcome {
+        let mut state = self.slot.lock_for_turn();
         if state.call.is_none() {
             return CallMessageOutcome::Vacant(message);
         }
-        match self.guarded(&mut state, |turn| turn.take(supervise::now(), message)) {
+        match self.process_catching_panics(&mut state, |turn| turn.process_message(supervise::now(), message)) {
             Ok(()) => CallMessageOutcome::Done,
             Err(why) => CallMessageOutcome::Failed(why),
         }
     }
 
     /// Processes an input, catching panics, and cleans up if the call has ended.
-    fn guarded(&self, state: &mut CallTurnState, take: impl FnOnce(&mut CallTurn<'_>)) -> Result<(), String> {
-        state.memory.trace.fetch();
-        let whole = self.slot.rise(state);
-        let CallTurnState { call: Some(call), span, memory } = state else { return Ok(()) };
-        let within = span::enter(span, self.id);
+    fn process_catching_panics(
+        &self,
+        state: &mut CallTurnState,
+        take: impl FnOnce(&mut CallTurn<'_>),
+    ) -> Result<(), String> {
+        state.data.trace.fetch();
+        let own_snapshot_since = self.slot.snapshot_before_input(state);
+        let CallTurnState { call: Some(call), span, data } = state else { return Ok(()) };
+        let within = span::enter_log_scope(span, self.id);
         let done = catch_unwind(AssertUnwindSafe(|| {
-            let CallTurnRunner { id, slot, actor, here } = *self;
-            let mut turn = CallTurn { id, call, slot, actor, here, memory, whole, asked: false, over: false };
+            let CallTurnRunner { id, slot, actor, calls } = *self;
+            let mut turn = CallTurn {
+                id,
+                call,
+                slot,
+                actor,
+                calls,
+                data,
+                own_snapshot_since,
+                is_party_message: false,
+                is_over: false,
+            };
             take(&mut turn);
-            (turn.over, turn.whole)
+            (turn.is_over, turn.own_snapshot_since)
         }));
         drop(within);
         match done {
-            Ok((over, whole)) => {
-                if let Some(since) = whole {
-                    self.slot.rest(since);
+            Ok((over, own_snapshot_since)) => {
+                if let Some(since) = own_snapshot_since {
+                    self.slot.drop_snapshot_after_input(since);
                 }
-                self.end(state, over);
+                self.remove_or_stop_actor(state, over);
                 Ok(())
             }
             Err(panic) => {
-                (state.call, state.memory.stash) = (None, None);
-                state.memory.held_rows.clear();
-                self.fail(state);
-                Err(words(panic.as_ref()))
+                state.call = None;
+                state.data.held_effect = None;
+                state.data.held_rows.clear();
+                self.mark_failed(state);
+                Err(panic_message(panic.as_ref()))
             }
         }
     }
@@ -124,24 +143,25 @@ impl CallTurnRunner<'_> {
     /// Marks the call as failed after a panic. In two cases it is also removed at once, without sending its parties
     /// anything. One is an ended call that only answers retransmissions, because it holds nothing and its CDR is
     /// closed. The other is a call that another node may have, because this node must not contact its parties.
-    fn fail(&self, state: &mut CallTurnState) {
+    fn mark_failed(&self, state: &mut CallTurnState) {
         let stage = self.slot.stage();
         let is_elsewhere = self.slot.ownership().is_departing();
         if is_elsewhere || stage == CallStage::Lingering {
             state.span = None;
-            self.here.forget_in_turn(self.id, self.slot, &mut state.memory.trace);
+            self.calls.remove_call_during_turn(self.id, self.slot, &mut state.data.trace);
         }
         if is_elsewhere {
-            self.here.effects.records.abandon(self.id);
+            self.calls.effects.records.abandon_call(self.id);
         }
         self.slot.set_stage(CallStage::Failed);
     }
 
     /// Removes a finished call, or stops the actor of one that only has retransmissions left to answer.
-    fn end(&self, state: &mut CallTurnState, over: bool) {
+    fn remove_or_stop_actor(&self, state: &mut CallTurnState, over: bool) {
         if over {
-            (state.call, state.span) = (None, None);
-            self.here.forget_in_turn(self.id, self.slot, &mut state.memory.trace);
+            state.call = None;
+            state.span = None;
+            self.calls.remove_call_during_turn(self.id, self.slot, &mut state.data.trace);
             if let Some(actor) = self.actor {
                 actor.stop(None);
             }
@@ -153,14 +173,14 @@ impl CallTurnRunner<'_> {
         }
         if let Some(actor) = self.actor
             && self.slot.stage() == CallStage::Ended
-            && state.memory.stash.is_none()
-            && state.memory.held_rows.is_empty()
+            && state.data.held_effect.is_none()
+            && state.data.held_rows.is_empty()
             && call.is_lingering()
             && let Some(transition) = self.slot.ownership().next(::ownership::Input::Closed, Lease::Held)
         {
             self.slot.set_ownership(transition.state);
             self.slot.set_stage(CallStage::Lingering);
-            self.here.directory.linger(self.id, Arc::clone(self.slot));
+            self.calls.directory.keep_without_actor(self.id, Arc::clone(self.slot));
             // Queued messages are handled first, and new ones find the call in the directory. An actor that has not
             // started reading its mailbox cannot be drained, but its mailbox is empty, because every message found the
             // call idle.
@@ -175,7 +195,7 @@ impl CallTurnRunner<'_> {
 }
 
 /// Extracts a panic's message.
-fn words(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic without a message".to_owned())
 }
@@ -186,29 +206,29 @@ pub(super) struct CallTurn<'a> {
     call: &'a mut Call,
     slot: &'a Arc<CallSlot>,
     actor: Option<&'a ActorRef<CallActorMessage>>,
-    here: &'a Arc<Calls>,
-    memory: &'a mut CallData,
+    calls: &'a Arc<Calls>,
+    data: &'a mut CallData,
     /// Set if no snapshot for recovery from a panic has to be kept after this input, because the idle call itself can
     /// serve as one. Holds the time of the last checkpoint.
-    whole: Option<Instant>,
+    own_snapshot_since: Option<Instant>,
     /// Whether the input being processed is a SIP message from one of the call's parties.
-    asked: bool,
-    over: bool,
+    is_party_message: bool,
+    is_over: bool,
 }
 
 impl CallTurn<'_> {
     /// Processes one message for the call, and executes the resulting effects.
-    pub(super) fn take(&mut self, now: Now, message: CallMessage) {
+    pub(super) fn process_message(&mut self, now: Now, message: CallMessage) {
         if self.awaits_owner(now, &message) {
             return;
         }
         let permission = self.follow_cluster(now);
         // A BYE may have waited in its socket, also on a node that needs no lease.
-        if permission == Permission::Mute || self.here.stall.is_stale(now.mono) {
+        if permission == Permission::Mute || self.calls.stall.is_stale(now.mono) {
             self.note_stall(now);
         }
         match permission {
-            Permission::Gone => return self.abandon(),
+            Permission::Gone => return self.abandon_call(),
             // A hangup ends the call and its billing on whichever node gets it, however long it has waited.
             Permission::Mute
                 if !self.slot.has_left()
@@ -217,60 +237,62 @@ impl CallTurn<'_> {
                 self.call.note_lost_lease();
             }
             Permission::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Timer) => {
-                return self.arm(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
+                return self.arm_timer(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
             }
             // Timers are suspended while an effect is held back.
-            Permission::Restricted if self.memory.stash.is_some() && matches!(message, CallMessage::Timer) => {
-                return self.arm(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
+            Permission::Restricted if self.data.held_effect.is_some() && matches!(message, CallMessage::Timer) => {
+                return self.arm_timer(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
             }
             Permission::Restricted => self.call.note_lost_lease(),
             Permission::Mute | Permission::Free => {}
         }
-        if self.call.takeovers() > 0
+        if self.call.takeover_count() > 0
             && let Some(call_ids) = self.call.call_ids()
         {
             // Any input may end the call, and its former owner may query this node only afterwards.
-            self.here.takeover.note_connected(self.id, call_ids);
+            self.calls.takeover.note_connected(self.id, call_ids);
         }
         match message {
             CallMessage::Sip { bytes, flow } => {
-                self.asked = true;
-                let after_takeover = (self.call.takeovers() > 0).then(|| bytes.clone());
-                self.receive(now, bytes, flow);
-                if let Some(bytes) = after_takeover.filter(|_| self.call.is_ended_by_party()) {
-                    self.here.takeover.note_hangup(self.id, bytes);
+                self.is_party_message = true;
+                let after_takeover = (self.call.takeover_count() > 0).then(|| bytes.clone());
+                self.receive_sip(now, bytes, flow);
+                if let Some(bytes) = after_takeover
+                    && self.call.is_ended_by_party()
+                {
+                    self.calls.takeover.note_hangup(self.id, bytes);
                 }
             }
             CallMessage::Timer => self.on_timer(now),
             CallMessage::Quiet(quiet) => self.watch_audio(now, quiet),
             CallMessage::Input(input) => {
                 if let Input::MediaHeard(side) = *input {
-                    self.heard(now, side);
+                    self.on_first_audio(now, side);
                 }
-                if let Some((side, reason)) = input.undecipherable() {
+                if let Some((side, reason)) = input.decryption_failure() {
                     self.log_undecryptable(now, side, reason);
                 }
-                self.input(now, *input);
+                self.feed_input(now, *input);
             }
             CallMessage::Show(reply) => {
                 let _ = reply.send(self.call.summary(now));
             }
             CallMessage::Api(request) => return self.on_api(now, *request),
-            CallMessage::Channel(waited) => self.channel(now, *waited),
+            CallMessage::Channel(waited) => self.on_admission_result(now, *waited),
             // The held effects resume below.
             CallMessage::Kept => {}
             CallMessage::Ownership(message) => self.on_ownership_message(now, message),
             CallMessage::Fail => panic!("a test asked for it"),
         }
         if permission != Permission::Free {
-            self.report_parties(now);
+            self.apply_party_evidence_to_ownership(now);
         }
-        if !self.over {
-            self.settle(now);
+        if !self.is_over {
+            self.execute_pending_effects(now);
         }
     }
 
-    fn input(&mut self, now: Now, input: Input) {
+    fn feed_input(&mut self, now: Now, input: Input) {
         if let Some(accounts) = self.slot.list_bursting_accounts() {
             self.call.set_bursting_accounts(accounts);
         }
@@ -278,23 +300,25 @@ impl CallTurn<'_> {
             self.slot.set_stage(CallStage::Live);
         }
         if let Input::MediaFreed(stats) = &input {
-            self.here.effects.traces.figures(&mut self.memory.trace, now, stats);
+            self.calls.effects.traces.figures(&mut self.data.trace, now, stats);
         }
         let is_set_up = self.call.is_set_up();
-        self.here.contexts.with_pinned(&mut self.memory.view, is_set_up, |cx| self.call.handle_input(cx, now, input));
+        self.calls
+            .contexts
+            .with_pinned_context(&mut self.data.view, is_set_up, |cx| self.call.handle_input(cx, now, input));
     }
 
     /// Resumes the call with the result of its wait for a channel.
-    fn channel(&mut self, now: Now, waited: AdmissionResult) {
+    fn on_admission_result(&mut self, now: Now, waited: AdmissionResult) {
         // Without an actor the call has ended, and the resources in its slot are released with it.
-        let Some(me) = self.me() else { return };
-        if let EffectOutcome::Answer(input) = self.here.effects.waited(&me, now, waited) {
-            self.input(now, input);
+        let Some(me) = self.own_call_ref() else { return };
+        if let EffectOutcome::Answer(input) = self.calls.effects.continue_after_wait(&me, now, waited) {
+            self.feed_input(now, input);
         }
     }
 
     /// A reference to this call, if it has an actor.
-    fn me(&self) -> Option<CallRef> {
+    fn own_call_ref(&self) -> Option<CallRef> {
         self.actor.map(|actor| CallRef { actor: actor.clone(), slot: Arc::clone(self.slot) })
     }
 
@@ -311,42 +335,42 @@ impl CallTurn<'_> {
 
     /// Records the first audio received from `side` on this node in the SIP trace and, after a takeover, in the media
     /// gap metric.
-    fn heard(&mut self, now: Now, side: MediaSide) {
-        self.here.effects.traces.heard(&mut self.memory.trace, now, side);
-        if let Some(gap) = self.slot.replica(|replica| replica.heard(now.mono)) {
+    fn on_first_audio(&mut self, now: Now, side: MediaSide) {
+        self.calls.effects.traces.heard(&mut self.data.trace, now, side);
+        if let Some(gap) = self.slot.with_replica_tracker(|replica| replica.note_first_media(now.mono)) {
             metrics::histogram!("tandem_media_gap_seconds").record(gap.as_secs_f64());
         }
     }
 
-    fn receive(&mut self, now: Now, bytes: Bytes, flow: Flow) {
-        self.here.effects.traces.received(self.id, &mut self.memory.trace, now, &bytes, &flow);
+    fn receive_sip(&mut self, now: Now, bytes: Bytes, flow: Flow) {
+        self.calls.effects.traces.received(self.id, &mut self.data.trace, now, &bytes, &flow);
         let is_new = self.slot.stage() == CallStage::New;
         let Ok(message) = Message::parse(bytes) else {
-            counters::reject("unparsable");
+            counters::count_rejection("unparsable");
             // The first message can only be the initial INVITE, so without it there is no call.
-            self.over |= is_new;
+            self.is_over |= is_new;
             return;
         };
         if is_new {
-            self.slot.set_crash(CallPanicRecoveryState::Invite(message.bytes().clone(), flow));
+            self.slot.set_panic_recovery_state(CallPanicRecoveryState::Invite(message.bytes().clone(), flow));
         }
-        let names = || self.here.effects.outlet.transports.names(&flow);
+        let names = || self.calls.effects.sip_sender.transports.names(&flow);
         let message = if message.is_request() { message.from_source(flow.remote).proven_by(names()) } else { message };
         if let Err(refusal) = message.check() {
-            counters::reject("malformed");
+            counters::count_rejection("malformed");
             let wants_answer = message.is_request() && message.method() != sip::Method::Ack;
             if wants_answer {
                 let bytes = MessageBuilder::response(&message, refusal.code, Some(refusal.reason), "").finish();
-                let outline = OutgoingMessageSummary::response(message.method(), refusal.code, &bytes);
-                let sent = trace::OutgoingMessage { bytes: &bytes, to: &flow, outline, handed: true };
-                self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
-                self.here.effects.outlet.send_back(bytes, &message, &flow);
+                let summary = OutgoingMessageSummary::response(message.method(), refusal.code, &bytes);
+                let sent = trace::OutgoingMessage { bytes: &bytes, to: &flow, outline: summary, handed: true };
+                self.calls.effects.traces.sent(self.id, &mut self.data.trace, now, sent);
+                self.calls.effects.sip_sender.send_response(bytes, &message, &flow);
             }
-            self.over |= is_new;
+            self.is_over |= is_new;
             return;
         }
         if let Some(message) = self.hold_cancellation(now, message, flow) {
-            self.input(now, Input::Message { message, flow });
+            self.feed_input(now, Input::Message { message, flow });
         }
     }
 
@@ -354,67 +378,67 @@ impl CallTurn<'_> {
         if self.slot.stop_waiting(now.mono) {
             metrics::counter!("tandem_checkpoints_late_total").increment(1);
         }
-        if self.permission(now) == Permission::Restricted {
+        if self.send_permission(now) == Permission::Restricted {
             self.call.delay_refreshes(now);
         }
         let is_set_up = self.call.is_set_up();
-        self.here.contexts.with_pinned(&mut self.memory.view, is_set_up, |cx| self.call.handle_timeout(cx, now));
+        self.calls.contexts.with_pinned_context(&mut self.data.view, is_set_up, |cx| self.call.handle_timeout(cx, now));
     }
 
-    fn permission(&self, now: Now) -> Permission {
-        CallStanding::of(self.here, self.slot, now.mono).permission()
+    fn send_permission(&self, now: Now) -> Permission {
+        CallStanding::of_slot(self.calls, self.slot, now.mono).permission()
     }
 
     fn is_in_doubt(&self) -> bool {
-        self.slot.is_in_doubt(self.here.cluster.incarnation())
+        self.slot.is_in_doubt(self.calls.cluster.incarnation())
     }
 
-    fn arm(&self, now: Now, deadline: Option<Instant>) {
-        if let Some(at) = self.slot.timer(|timer| timer.set(now.mono, deadline)) {
-            self.here.timers.arm(at, self.id);
+    fn arm_timer(&self, now: Now, deadline: Option<Instant>) {
+        if let Some(at) = self.slot.with_timer(|timer| timer.set_deadline(now.mono, deadline)) {
+            self.calls.timers.arm_timer(at, self.id);
         }
     }
 
     /// Executes the call's effects, up to the first that must be held back, then arms the timer.
-    fn settle(&mut self, now: Now) {
-        let permission = self.permission(now);
+    fn execute_pending_effects(&mut self, now: Now) {
+        let permission = self.send_permission(now);
         if permission == Permission::Free {
-            for row in std::mem::take(&mut self.memory.held_rows) {
+            for row in std::mem::take(&mut self.data.held_rows) {
                 self.close_row(now, Box::new(row));
             }
         }
         // Holding back the rest of a reaction could leave one party moved and the other not.
-        self.asked |= self.memory.has_delayed_reaction;
+        self.is_party_message |= self.data.has_delayed_reaction;
         while permission != Permission::Mute && self.slot.held_until().is_none() {
             if self.slot.ownership().is_tentative() {
                 self.commit_if_settled(now);
             }
-            let stashed = self.memory.stash.take();
+            let stashed = self.data.held_effect.take();
             let is_new = stashed.is_none();
             let Some(effect) = stashed.map(|effect| *effect).or_else(|| self.next_effect()) else { break };
             // Once a party has hung up here, the call is over on every node.
-            let mut asked = self.asked && is_new || self.call.is_ended_by_party();
+            let mut asked = self.is_party_message && is_new || self.call.is_ended_by_party();
             if let Effect::Send { mark: mark @ 1.., .. } = effect
-                && send_permission::holds_back(permission, &effect, false)
+                && send_permission::must_wait_for_ownership(permission, &effect, false)
             {
-                asked |= mark == self.memory.reaction_mark;
+                asked |= mark == self.data.reaction_mark;
                 if asked {
-                    self.memory.reaction_mark = mark;
+                    self.data.reaction_mark = mark;
                 }
             }
-            let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
-            if send_permission::holds_back(permission, &effect, asked) || outlives_rows {
-                self.memory.stash = Some(Box::new(effect));
+            let outlives_rows = matches!(effect, Effect::Ended) && !self.data.held_rows.is_empty();
+            if send_permission::must_wait_for_ownership(permission, &effect, asked) || outlives_rows {
+                self.data.held_effect = Some(Box::new(effect));
                 break;
             }
-            if redirect::passes_on(self.here, self.id, self.slot, self.call, &effect) {
-                self.over = true;
+            if redirect::forward_if_trunk_is_elsewhere(self.calls, self.id, self.slot, self.call, &effect) {
+                self.is_over = true;
                 break;
             }
-            let Some(effect) = self.store_before(now, effect) else { continue };
-            self.execute(now, effect, permission, asked);
+            let Some(effect) = self.store_before_effect(now, effect) else { continue };
+            self.execute_effect(now, effect, permission, asked);
         }
-        self.memory.has_delayed_reaction = self.asked && self.slot.held_until().is_some();
+        self.data.has_delayed_reaction = self.is_party_message && self.slot.held_until().is_some();
         if self.slot.ownership().is_tentative() && self.call.tentative_outcome() == TentativeOutcome::PartyStayed {
             self.apply_ownership(now, ::ownership::Input::PartyStayed);
         }
@@ -422,26 +446,29 @@ impl CallTurn<'_> {
     }
 
     /// Executes one effect, for which a party may have `asked`.
-    fn execute(&mut self, now: Now, effect: Effect, permission: Permission, asked: bool) {
+    fn execute_effect(&mut self, now: Now, effect: Effect, permission: Permission, asked: bool) {
         match effect {
-            Effect::Ended => self.over = true,
+            Effect::Ended => self.is_over = true,
             Effect::Record(CdrOperation::Close(row)) if permission != Permission::Free => {
-                self.hold_row(*row);
+                self.hold_row_until_owner_is_known(*row);
             }
             Effect::Record(CdrOperation::Close(row)) => self.close_row(now, row),
-            Effect::Checkpoint(point) => self.checkpoint(now, point),
-            Effect::Send { bytes, to, outline, .. } if to.is_between_calls() => {
-                let sent = trace::OutgoingMessage { bytes: &bytes, to: &to, outline, handed: true };
-                self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
-                inter_call::send(self.here, bytes);
+            Effect::Checkpoint(point) => self.write_checkpoint(now, point),
+            Effect::Send { bytes, to, outline: summary, .. } if to.is_between_calls() => {
+                let sent = trace::OutgoingMessage { bytes: &bytes, to: &to, outline: summary, handed: true };
+                self.calls.effects.traces.sent(self.id, &mut self.data.trace, now, sent);
+                inter_call::send_from_task(self.calls, bytes);
             }
-            Effect::Bridge(report) if !send_permission::may_report(permission, report.1.status != 0 && !asked) => {}
-            Effect::Bridge(report) => super::bridges::send(self.here, self.id, *report),
-            Effect::Visit(report) => super::visits::report(self.here, self.here.cluster.me(), *report),
+            Effect::Bridge(report)
+                if !send_permission::may_report_to_bridge(permission, report.1.status != 0 && !asked) => {}
+            Effect::Bridge(report) => super::bridges::send_report(self.calls, self.id, *report),
+            Effect::Visit(report) => {
+                super::visits::deliver_report(self.calls, self.calls.cluster.own_node_id(), *report)
+            }
             Effect::Event(MetricEvent::Moved { remote, outcome }) => {
-                self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
-                self.call.note_moved(now);
-                self.here.takeover.note_reinvite_outcome(self.id, self.slot, now.mono, remote, outcome);
+                self.calls.effects.traces.followed(&mut self.data.trace, now, remote, outcome);
+                self.call.note_leg_moved(now);
+                self.calls.takeover.note_reinvite_outcome(self.id, self.slot, now.mono, remote, outcome);
             }
             other @ (Effect::Send { .. }
             | Effect::AcquireIngress { .. }
@@ -468,9 +495,9 @@ impl CallTurn<'_> {
             | Effect::Record(_)
             | Effect::ActionEnded(_)
             | Effect::Event(_)
-            | Effect::Note(_)) => match self.perform(now, other) {
+            | Effect::Note(_)) => match self.perform_effect(now, other) {
                 EffectOutcome::Done => {}
-                EffectOutcome::Answer(input) => self.input(now, input),
+                EffectOutcome::Answer(input) => self.feed_input(now, input),
             },
         }
     }
@@ -478,16 +505,16 @@ impl CallTurn<'_> {
     /// Prepares the call for its next input, or for the time at which its held effects may resume.
     fn await_input(&mut self, now: Now, permission: Permission) {
         if permission != Permission::Mute {
-            self.release_trying(now);
+            self.release_100_trying(now);
         }
-        let waits = permission == Permission::Mute || self.memory.stash.is_some();
+        let waits = permission == Permission::Mute || self.data.held_effect.is_some();
         // The audio of an ended call stops with its billing, even if its BYEs must wait. A moving call may continue on
         // its new node.
         if waits && self.call.has_ended() && !self.slot.ownership().is_departing() {
-            self.here.effects.media.free(self.slot);
+            self.calls.effects.media.release_ports(self.slot);
         }
-        if !self.over {
-            self.arm_next(now, waits);
+        if !self.is_over {
+            self.arm_next_timer(now, waits);
         }
     }
 
@@ -497,7 +524,7 @@ impl CallTurn<'_> {
         let effect = self.call.poll_effect();
         if let Some(Effect::ReleaseIngress { from }) = &effect {
             // The callee's account keeps its channel until the BYE or CANCEL has been sent.
-            self.here.effects.release_pools(self.slot, self.call, |kind, subject| match kind {
+            self.calls.effects.release_pools(self.slot, self.call, |kind, subject| match kind {
                 PoolKind::Line => **from.name() == *subject,
                 PoolKind::Inbound | PoolKind::Number => false,
                 PoolKind::Account | PoolKind::Paid | PoolKind::Burst | PoolKind::Outbound => {
@@ -505,30 +532,38 @@ impl CallTurn<'_> {
                 }
             });
         } else if effect.as_ref().is_none_or(|it| matches!(it, Effect::ReleaseEgress { .. }) || it.rejects_invite()) {
-            self.here.effects.release_pools(self.slot, self.call, |_, _| true);
+            self.calls.effects.release_pools(self.slot, self.call, |_, _| true);
         }
         // By now the CDR row of a late answer has been charged.
         let is_due = matches!(effect, None | Some(Effect::AcquireEgress { .. }));
-        if self.memory.keeps_credit && is_due && self.memory.held_rows.is_empty() {
-            self.here.effects.release_kept_credit(self.slot, self.call);
+        if self.data.keeps_credit && is_due && self.data.held_rows.is_empty() {
+            self.calls.effects.release_kept_credit(self.slot, self.call);
         }
         effect
     }
 
-    fn arm_next(&self, now: Now, waits: bool) {
-        let holds_back = self.memory.held_cancellation.is_some() || !self.memory.held_rows.is_empty();
+    fn arm_next_timer(&self, now: Now, waits: bool) {
+        let holds_back = self.data.held_cancellation.is_some() || !self.data.held_rows.is_empty();
         // A call is given back only under a lease.
-        let may_go_back = self.memory.tentative.is_some();
+        let may_go_back = self.data.tentative.is_some();
         let look = (waits || holds_back || may_go_back).then(|| now.mono + SEND_PERMISSION_POLL_INTERVAL);
-        let own = self.call.poll_timeout().into_iter().chain(self.trying_due()).min().filter(|_| !waits);
-        self.arm(now, own.into_iter().chain(look).chain(self.slot.held_until()).min());
+        let own =
+            if waits { None } else { self.call.poll_timeout().into_iter().chain(self.deadline_for_100_trying()).min() };
+        self.arm_timer(now, own.into_iter().chain(look).chain(self.slot.held_until()).min());
     }
 
-    fn perform(&mut self, now: Now, effect: Effect) -> EffectOutcome {
+    fn perform_effect(&mut self, now: Now, effect: Effect) -> EffectOutcome {
         if let Effect::Event(MetricEvent::Attempt { direction: ::call::effect::TrunkDirection::Egress, .. }) = effect {
-            let row = || self.here.contexts.with(|cx| self.call.offered_row(cx, now));
-            self.here.effects.feed.report(|| row().map(Box::new).map(EventReport::Offered));
+            let row = || self.calls.contexts.with_context(|cx| self.call.row_of_sent_attempt(cx, now));
+            self.calls.effects.feed.queue_reports(|| row().map(Box::new).map(EventReport::Offered));
         }
-        self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, self.call, effect)
+        self.calls.effects.perform_effect(
+            self.id,
+            (self.slot, &mut self.data.trace),
+            self.actor,
+            now,
+            self.call,
+            effect,
+        )
     }
 }

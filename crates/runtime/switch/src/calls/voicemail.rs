@@ -62,15 +62,15 @@ impl Calls {
 
 impl MediaRelayControl {
     /// Executes [`call::Effect::Voicemail`].
-    pub(crate) fn ask_mailbox(&self, slot: &CallSlot, call: Option<CallRef>, request: VoicemailRequest) {
+    pub(crate) fn send_mailbox_request(&self, slot: &CallSlot, call: Option<CallRef>, request: VoicemailRequest) {
         // The call's new node continues the recording, which must not be delivered before it is complete.
         if slot.has_left() {
             return;
         }
-        let (purpose, speaker) =
-            (relay::AudioTapPurpose::Voicemail(request.side.index()), request.side.other().index());
+        let purpose = relay::AudioTapPurpose::Voicemail(request.side.index());
+        let speaker = request.side.other().index();
         let mut audio = None;
-        match (&request.action, slot.media()) {
+        match (&request.action, slot.relay_session()) {
             (VoicemailAction::Record(take), Some(session)) => {
                 let (sender, receiver) = mpsc::channel(MAX_QUEUED_VOICEMAIL_SEGMENTS);
                 let mut recorder =

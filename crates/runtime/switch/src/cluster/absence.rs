@@ -31,7 +31,7 @@ impl ShardEpochs {
     }
 
     /// Records the shards whose epoch has changed in the cluster state.
-    pub(super) fn follow(&self, cluster: &Cluster, now: Instant) {
+    pub(super) fn note_changed_epochs(&self, cluster: &Cluster, now: Instant) {
         let before = self.0.load();
         let moved = |number: u16, was: ObservedShardEpoch| cluster.shard(number).epoch != was.epoch;
         if !(0..SHARD_COUNT).zip(before.iter()).any(|(number, was)| moved(number, *was)) {
@@ -88,7 +88,7 @@ mod tests {
     fn a_new_cluster_knows_all_of_its_calls_and_a_node_that_returns_waits() {
         let epochs = ShardEpochs::new(&Cluster::default(), false, after(1));
         let cluster = founded();
-        epochs.follow(&cluster, after(2));
+        epochs.note_changed_epochs(&cluster, after(2));
         assert!(epochs.is_complete(0, 1, after(2)));
         let epochs = ShardEpochs::new(&cluster, true, after(1));
         assert!(!epochs.is_complete(0, 1, after(11)));
@@ -100,8 +100,8 @@ mod tests {
         let mut cluster = founded();
         let epochs = ShardEpochs::new(&cluster, false, after(1));
         move_first(&mut cluster, None);
-        epochs.follow(&cluster, after(20));
-        epochs.follow(&cluster, after(25));
+        epochs.note_changed_epochs(&cluster, after(20));
+        epochs.note_changed_epochs(&cluster, after(25));
         assert!(!epochs.is_complete(0, 1, after(30)), "counted from the first look");
         assert!(epochs.is_complete(1, 1, after(20)));
         assert!(epochs.is_complete(0, 1, after(31)));

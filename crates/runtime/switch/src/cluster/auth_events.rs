@@ -28,16 +28,17 @@ pub(crate) struct AuthEventSender {
 impl AuthEventSender {
     /// Sends the new authentication events to all reachable nodes, and a snapshot of the authentication state to those
     /// that have just become reachable. A lost message only makes its recipient more lenient.
-    pub(crate) fn follow(&mut self, cluster: &Cluster, monitor: &AuthMonitor) {
+    pub(crate) fn send_new_events(&mut self, cluster: &Cluster, monitor: &AuthMonitor) {
         let output = monitor.take_output();
-        report(&output);
+        report_monitor_output(&output);
         let mut former = std::mem::take(&mut self.peers);
         let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
-        let news = if peers.is_empty() { VecDeque::new() } else { batches(&output.events) };
+        let news = if peers.is_empty() { VecDeque::new() } else { split_into_batches(&output.events) };
         for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= AUTH_EVENTS_PROTOCOL) {
             let key = (peer.id, peer.incarnation);
-            let mut snapshot = former.remove(&key).unwrap_or_else(|| batches(&monitor.snapshot(supervise::now().mono)));
-            let send = |batch: &AuthEventBatch| cluster.cast(peer.id, MessageKind::Auth, batch.clone());
+            let mut snapshot =
+                former.remove(&key).unwrap_or_else(|| split_into_batches(&monitor.snapshot(supervise::now().mono)));
+            let send = |batch: &AuthEventBatch| cluster.send_to_node(peer.id, MessageKind::Auth, batch.clone());
             let sent = snapshot.iter().take(MAX_AUTH_SNAPSHOT_BATCH_BURST).take_while(|batch| send(batch)).count();
             snapshot.drain(..sent);
             news.iter().for_each(|batch| _ = send(batch));
@@ -47,15 +48,15 @@ impl AuthEventSender {
 }
 
 /// Applies another node's authentication events; `false` if they cannot be decoded.
-pub(crate) fn receive(monitor: &AuthMonitor, message: &[u8]) -> bool {
+pub(crate) fn receive_events(monitor: &AuthMonitor, message: &[u8]) -> bool {
     AuthEventBatch::decode(message).map(|AuthEventBatch(events)| monitor.apply(supervise::now().mono, events)).is_some()
 }
 
-fn batches(events: &[ClusterAuthEvent]) -> VecDeque<AuthEventBatch> {
+fn split_into_batches(events: &[ClusterAuthEvent]) -> VecDeque<AuthEventBatch> {
     events.chunks(MAX_AUTH_EVENTS_PER_BATCH).map(|batch| AuthEventBatch(batch.to_vec())).collect()
 }
 
-fn report(output: &AuthMonitorOutput) {
+fn report_monitor_output(output: &AuthMonitorOutput) {
     if output.replays > 0 {
         metrics::counter!("tandem_sip_rejected_total", "reason" => "replayed").increment(output.replays);
     }
@@ -69,7 +70,8 @@ fn report(output: &AuthMonitorOutput) {
                 tracing::info!(%source, line, "auth: repeated wrong passwords from this address");
             }
             AuthLogNotice::Banned(ban) => {
-                let (subject, seconds) = (&ban.subject, ban.remaining.as_secs());
+                let subject = &ban.subject;
+                let seconds = ban.remaining.as_secs();
                 match subject {
                     BanSubject::Source(_) => metrics::counter!("tandem_sources_banned_total").increment(1),
                     BanSubject::User(_) => metrics::counter!("tandem_users_banned_total").increment(1),

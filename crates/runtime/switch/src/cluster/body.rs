@@ -16,10 +16,8 @@ pub(crate) trait WireFormat: Serialize + DeserializeOwned {
     /// `None` if a part of the message is out of range or unknown to this release.
     fn from_protobuf(message: Self::Protobuf) -> Option<Self>;
 
-    /// `false` for a message that is newer than postcard. A peer that is down seems to read only that.
-    fn has_legacy_form(&self) -> bool {
-        true
-    }
+    /// `false` for a message that is newer than postcard, which could not encode it.
+    fn has_legacy_form(&self) -> bool;
 
     /// Completes a value that was read from postcard.
     fn after_postcard(self) -> Self {

@@ -25,6 +25,10 @@ struct EmergencyCallbacksMessage(Vec<(EmergencyCaller, u32)>);
 impl WireFormat for EmergencyCallbacksMessage {
     type Protobuf = proto::EmergencyCallbacks;
 
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
+
     fn into_protobuf(self) -> Self::Protobuf {
         let callbacks = self.0.into_iter().map(|(EmergencyCaller { number, party, device }, remaining_seconds)| {
             EmergencyCallback {
@@ -57,30 +61,31 @@ pub(crate) struct SharedEmergencyCallbacks {
 
 impl SharedEmergencyCallbacks {
     /// Adds a DID here and on the other nodes.
-    pub(crate) fn expect(&self, cluster: &Cluster, now: Instant, caller: EmergencyCaller, period: Duration) {
-        count(self.list.expect(now, [(caller.clone(), period)]));
-        send(cluster, &[(caller, period)]);
+    pub(crate) fn expect_callback(&self, cluster: &Cluster, now: Instant, caller: EmergencyCaller, period: Duration) {
+        count_dropped(self.list.expect_callbacks(now, [(caller.clone(), period)]));
+        send_list(cluster, &[(caller, period)]);
     }
 
     /// Sends the whole list if that is due.
-    pub(crate) fn follow(&self, cluster: &Cluster) {
-        let (now, mut next_round) = (supervise::now().mono, self.next_round.lock());
+    pub(crate) fn send_list_if_due(&self, cluster: &Cluster) {
+        let now = supervise::now().mono;
+        let mut next_round = self.next_round.lock();
         if now >= *next_round {
             *next_round = now + EMERGENCY_CALLBACKS_SYNC_INTERVAL;
-            send(cluster, &self.list.all(now));
+            send_list(cluster, &self.list.list_expected_callers(now));
         }
     }
 
     /// Merges another node's list; `false` if it cannot be decoded.
-    pub(crate) fn receive(&self, message: &[u8]) -> bool {
+    pub(crate) fn receive_list(&self, message: &[u8]) -> bool {
         let Some(EmergencyCallbacksMessage(list)) = EmergencyCallbacksMessage::decode(message) else { return false };
         let list = list.into_iter().map(|(caller, seconds)| (caller, Duration::from_secs(seconds.into())));
-        count(self.list.expect(supervise::now().mono, list));
+        count_dropped(self.list.expect_callbacks(supervise::now().mono, list));
         true
     }
 }
 
-fn send(cluster: &Cluster, list: &[(EmergencyCaller, Duration)]) {
+fn send_list(cluster: &Cluster, list: &[(EmergencyCaller, Duration)]) {
     if list.is_empty() {
         return;
     }
@@ -90,11 +95,11 @@ fn send(cluster: &Cluster, list: &[(EmergencyCaller, Duration)]) {
         EmergencyCallbacksMessage(list.iter().map(|(caller, left)| (caller.clone(), seconds(left))).collect());
     let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
     for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= EMERGENCY_CALLBACKS_PROTOCOL) {
-        cluster.cast(peer.id, MessageKind::Callbacks, message.clone());
+        cluster.send_to_node(peer.id, MessageKind::Callbacks, message.clone());
     }
 }
 
-fn count(dropped: u64) {
+fn count_dropped(dropped: u64) {
     if dropped > 0 {
         metrics::counter!("tandem_queue_full_total", "queue" => "callbacks").increment(dropped);
     }

@@ -38,41 +38,41 @@ struct DeliveredCallerWindows {
 }
 
 impl DeliveredCallerWindows {
-    fn expire(&mut self, now: Instant) {
+    fn expire_old_window(&mut self, now: Instant) {
         let age = now.since(self.started);
         if age >= 2 * DELIVERED_CALLER_RETENTION {
             *self = Self { started: now, ..Self::default() };
         } else if age >= DELIVERED_CALLER_RETENTION {
-            self.rotate(self.started + DELIVERED_CALLER_RETENTION);
+            self.rotate_windows(self.started + DELIVERED_CALLER_RETENTION);
         }
     }
 
-    fn rotate(&mut self, started: Instant) {
+    fn rotate_windows(&mut self, started: Instant) {
         self.previous = std::mem::take(&mut self.current);
         self.started = started;
     }
 }
 
 impl DeliveredCallerIds {
-    pub(crate) fn remember(&self, now: Instant, delivery: DeliveredCallerId) {
+    pub(crate) fn remember_delivery(&self, now: Instant, delivery: DeliveredCallerId) {
         let mut generations = self.0.lock();
-        generations.expire(now);
+        generations.expire_old_window(now);
         if generations.current.len() >= MAX_DELIVERED_CALLERS_PER_WINDOW {
             metrics::counter!("tandem_queue_full_total", "queue" => "deliveries").increment(1);
-            generations.rotate(now);
+            generations.rotate_windows(now);
         }
         generations.current.insert(delivery);
     }
 
     pub(crate) fn contains(&self, now: Instant, delivery: &DeliveredCallerId) -> bool {
         let mut generations = self.0.lock();
-        generations.expire(now);
+        generations.expire_old_window(now);
         generations.current.contains(delivery) || generations.previous.contains(delivery)
     }
 
     /// Answers another node's query whether this node recently delivered a caller to an account; `false` if the query
     /// cannot be decoded.
-    pub(crate) fn answer(&self, query: &[u8], reply: Option<ReplySender>) -> bool {
+    pub(crate) fn answer_query(&self, query: &[u8], reply: Option<ReplySender>) -> bool {
         let (Some(delivery), Some(reply)) = (DeliveredCallerId::decode(query), reply) else { return false };
         reply.send(
             DeliveredCallerReply(self.contains(supervise::now().mono, &delivery)).encode(BodyEncoding::of(query)),
@@ -86,8 +86,12 @@ pub(crate) async fn query_peers(cluster: Arc<Cluster>, delivery: &DeliveredCalle
     let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
     let mut queries = JoinSet::new();
     for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= DELIVERED_CALLERS_PROTOCOL) {
-        let (cluster, query, node) = (Arc::clone(&cluster), delivery.clone(), peer.id);
-        queries.spawn(async move { cluster.ask(node, MessageKind::Call, query, DELIVERED_CALLER_QUERY_TIMEOUT).await });
+        let cluster = Arc::clone(&cluster);
+        let query = delivery.clone();
+        let node = peer.id;
+        queries.spawn(
+            async move { cluster.ask_node(node, MessageKind::Call, query, DELIVERED_CALLER_QUERY_TIMEOUT).await },
+        );
     }
     while let Some(answer) = queries.join_next().await {
         if let Some(DeliveredCallerReply(true)) =
@@ -101,6 +105,10 @@ pub(crate) async fn query_peers(cluster: Arc<Cluster>, delivery: &DeliveredCalle
 
 impl WireFormat for DeliveredCallerId {
     type Protobuf = proto::FindDeliveredCall;
+
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
 
     fn into_protobuf(self) -> Self::Protobuf {
         proto::FindDeliveredCall { account: self.account.to_string(), caller: self.caller.to_string() }
@@ -117,6 +125,10 @@ struct DeliveredCallerReply(bool);
 
 impl WireFormat for DeliveredCallerReply {
     type Protobuf = proto::DeliveredCall;
+
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
 
     fn into_protobuf(self) -> Self::Protobuf {
         proto::DeliveredCall { found: self.0 }
@@ -144,8 +156,9 @@ mod tests {
             account: account.into(),
             caller: "+14155550100".parse().expect("a number"),
         };
-        let (deliveries, start) = (DeliveredCallerIds::default(), Instant::default() + 10 * DELIVERED_CALLER_RETENTION);
-        deliveries.remember(start, to("acme"));
+        let deliveries = DeliveredCallerIds::default();
+        let start = Instant::default() + 10 * DELIVERED_CALLER_RETENTION;
+        deliveries.remember_delivery(start, to("acme"));
         assert!(!deliveries.contains(start, &to("other")));
         assert!(deliveries.contains(start + DELIVERED_CALLER_RETENTION, &to("acme")));
         assert!(!deliveries.contains(start + 2 * DELIVERED_CALLER_RETENTION, &to("acme")));

@@ -28,6 +28,10 @@ impl ForwardedSipMessage {
 impl WireFormat for ForwardedSipMessage {
     type Protobuf = ForwardedSip;
 
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
+
     fn into_protobuf(self) -> ForwardedSip {
         let Self { bytes: text, flow: Flow { transport, local, remote, connection, edge }, tried } = self;
         let transport = match transport {
@@ -37,7 +41,8 @@ impl WireFormat for ForwardedSipMessage {
             Transport::Ws => SipTransport::Ws,
             Transport::Wss => SipTransport::Wss,
         };
-        let (local, remote) = (local.to_string(), remote.to_string());
+        let local = local.to_string();
+        let remote = remote.to_string();
         ForwardedSip { text, transport: transport.into(), local, remote, connection, edge, tried }
     }
 
@@ -62,7 +67,8 @@ mod tests {
 
     #[test]
     fn forwarded_message_round_trips_and_garbage_is_rejected() {
-        let (local, remote) = (([127, 0, 0, 1], 5060).into(), "[2001:db8::1]:5062".parse().unwrap());
+        let local = ([127, 0, 0, 1], 5060).into();
+        let remote = "[2001:db8::1]:5062".parse().unwrap();
         let flow = Flow { edge: 7, ..Flow::new(Transport::Udp, local, remote) };
         let carried =
             ForwardedSipMessage { bytes: Bytes::from_static(b"BYE sip:x SIP/2.0\r\n\r\n"), flow, tried: vec![1] };

@@ -25,16 +25,16 @@ const SIP_MESSAGES_PER_UPLINK_SAMPLE: usize = 8;
 #[derive(Default)]
 pub(crate) struct ReachabilityState {
     /// The SIP messages since the last sample, up to about [`SIP_MESSAGES_PER_UPLINK_SAMPLE`].
-    heard: AtomicUsize,
+    received_message_count: AtomicUsize,
     /// A response or an ACK has arrived, so SIP passes in both directions.
     is_answered: AtomicBool,
     /// The flows of those whose senders may be probed with OPTIONS.
     senders: Mutex<Vec<Flow>>,
     reports: ArcSwap<NodeReachabilityReports>,
     /// When each node's reachability report arrived. This lock also orders the writers of `reports`.
-    received: Mutex<BTreeMap<NodeId, Instant>>,
+    report_times: Mutex<BTreeMap<NodeId, Instant>>,
     /// Calls taken over here although another node owns their shard.
-    guests: Mutex<FxHashSet<CallId>>,
+    guest_calls: Mutex<FxHashSet<CallId>>,
     /// Signalled when this node's reachability report should be sent at once.
     pub(crate) changed: Notify,
     /// This node has lost its SIP or is recovering from that, but still receives media.
@@ -45,12 +45,12 @@ pub(crate) struct ReachabilityState {
 
 impl ReachabilityState {
     /// Records that a SIP message arrived, as evidence that SIP peers can reach this node. After the first few,
-    /// further ones cost two atomic loads until the next [`Self::take_heard`].
-    pub(crate) fn hear(&self, bytes: &[u8], classify: impl FnOnce() -> UplinkEvidence) {
+    /// further ones cost two atomic loads until the next [`Self::take_received_sip`].
+    pub(crate) fn note_sip_message(&self, bytes: &[u8], classify: impl FnOnce() -> UplinkEvidence) {
         if !self.is_answered.load(Ordering::Relaxed) && (bytes.starts_with(b"SIP/2.0 ") || bytes.starts_with(b"ACK ")) {
             self.is_answered.store(true, Ordering::Relaxed);
         }
-        if self.heard.load(Ordering::Relaxed) >= SIP_MESSAGES_PER_UPLINK_SAMPLE {
+        if self.received_message_count.load(Ordering::Relaxed) >= SIP_MESSAGES_PER_UPLINK_SAMPLE {
             return;
         }
         match classify() {
@@ -58,17 +58,17 @@ impl ReachabilityState {
             UplinkEvidence::Unknown => {}
             UplinkEvidence::Partner(flow) => self.senders.lock().push(flow),
         }
-        self.heard.fetch_add(1, Ordering::Relaxed);
+        self.received_message_count.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Whether a SIP message has arrived since this method last ran, and the flows of some senders.
-    pub(crate) fn take_heard(&self) -> (bool, Vec<Flow>) {
+    pub(crate) fn take_received_sip(&self) -> (bool, Vec<Flow>) {
         let senders = std::mem::take(&mut *self.senders.lock());
-        (self.heard.swap(0, Ordering::Relaxed) > 0, senders)
+        (self.received_message_count.swap(0, Ordering::Relaxed) > 0, senders)
     }
 
     /// Whether a response or an ACK has arrived since this method last ran.
-    pub(crate) fn take_answered(&self) -> bool {
+    pub(crate) fn take_response_seen(&self) -> bool {
         self.is_answered.swap(false, Ordering::Relaxed)
     }
 
@@ -89,21 +89,21 @@ impl ReachabilityState {
 
     /// Whether a drain would silence a call that has audio here, because a party could get its re-INVITE only through
     /// this node's SIP ports.
-    pub(crate) fn must_keep(&self, call: &Call, locals: &LocalListeners) -> bool {
+    pub(crate) fn must_keep_call(&self, call: &Call, locals: &LocalListeners) -> bool {
         self.has_only_media.load(Ordering::Relaxed)
             && call.remote_parties(locals).iter().any(|it| it.is_tied && it.flow.edge == 0)
     }
 
     /// If `node` has lost its uplink, the time since when it may have missed a BYE.
-    pub(crate) fn lost_since(&self, node: NodeId) -> Option<Instant> {
-        let received = self.received.lock();
+    pub(crate) fn uplink_lost_since(&self, node: NodeId) -> Option<Instant> {
+        let received = self.report_times.lock();
         let quiet_ms = self.reports.load().0.get(&node).filter(|report| report.is_lost)?.quiet_ms;
         Some(Instant::from_micros(received.get(&node)?.as_micros().saturating_sub(u64::from(quiet_ms) * 1000)))
     }
 
     /// Stores a node's reachability report and drops the expired reports.
-    pub(crate) fn store(&self, now: Instant, node: NodeId, report: Arc<NodeReachabilityReport>) {
-        let mut received = self.received.lock();
+    pub(crate) fn store_report(&self, now: Instant, node: NodeId, report: Arc<NodeReachabilityReport>) {
+        let mut received = self.report_times.lock();
         received.insert(node, now);
         received.retain(|_, at| now.since(*at) < REACHABILITY_REPORT_TTL);
         let mut reports = NodeReachabilityReports::clone(&self.reports.load());
@@ -113,8 +113,8 @@ impl ReachabilityState {
     }
 
     /// Records a call that this node took over in place of its shard's owner (a guest call).
-    pub(crate) fn add_guest(&self, call: CallId) {
-        let mut guests = self.guests.lock();
+    pub(crate) fn add_guest_call(&self, call: CallId) {
+        let mut guests = self.guest_calls.lock();
         if guests.insert(call) && guests.len() == 1 {
             self.changed.notify_one();
         }
@@ -122,14 +122,14 @@ impl ReachabilityState {
 
     /// Forgets the ended calls among those that this node took over in place of their shard's owner, and returns
     /// whether any remain.
-    pub(crate) fn has_guests(&self, is_here: impl Fn(CallId) -> bool) -> bool {
-        let mut guests = self.guests.lock();
+    pub(crate) fn has_guest_calls(&self, is_here: impl Fn(CallId) -> bool) -> bool {
+        let mut guests = self.guest_calls.lock();
         guests.retain(|call| is_here(*call));
         !guests.is_empty()
     }
 
     /// The nodes that carry calls of shards that they do not own.
-    pub(crate) fn hosts(&self) -> Vec<NodeId> {
+    pub(crate) fn nodes_with_guest_calls(&self) -> Vec<NodeId> {
         self.reports.load().0.iter().filter(|(_, report)| report.has_guests).map(|(node, _)| *node).collect()
     }
 }

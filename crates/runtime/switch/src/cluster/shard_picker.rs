@@ -21,7 +21,7 @@ pub(super) struct ShardPicker {
     /// Sorted so that shards with the same standby are adjacent.
     shards: Vec<ShardEpoch>,
     /// For each standby, the index in `shards` at which its group of shards ends.
-    ends: Vec<usize>,
+    group_ends: Vec<usize>,
 }
 
 impl ShardPicker {
@@ -33,7 +33,7 @@ impl ShardPicker {
             *end += group.len();
             Some(*end)
         });
-        Self { ends: ends.collect(), shards: shards.iter().map(|(_, shard)| *shard).collect() }
+        Self { group_ends: ends.collect(), shards: shards.iter().map(|(_, shard)| *shard).collect() }
     }
 
     /// All shards in which this node may generate call IDs, each with its epoch.
@@ -43,14 +43,15 @@ impl ShardPicker {
 
     /// Picks the shard for a new call from those of the standby currently in use. Each standby is used for a share of
     /// the time proportional to its shards. `None` if there are no shards.
-    pub(super) fn pick(&self, random: &mut impl Rng, now: Instant) -> Option<ShardEpoch> {
+    pub(super) fn pick_shard(&self, random: &mut impl Rng, now: Instant) -> Option<ShardEpoch> {
         /// 2^64 divided by the golden ratio, whose multiples are spread as evenly as possible.
         const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
         let turn = now.as_micros() / u64::try_from(NEW_CALL_STANDBY_ROTATION_INTERVAL.as_micros()).unwrap_or(u64::MAX);
         let part = u128::from(turn.wrapping_mul(GOLDEN_GAMMA));
         let place = usize::try_from((part * self.shards.len() as u128) >> u64::BITS).ok()?;
-        let group = self.ends.partition_point(|end| *end <= place);
-        let (begin, end) = (group.checked_sub(1).map_or(0, |before| self.ends[before]), *self.ends.get(group)?);
+        let group = self.group_ends.partition_point(|end| *end <= place);
+        let begin = group.checked_sub(1).map_or(0, |before| self.group_ends[before]);
+        let end = *self.group_ends.get(group)?;
         self.shards.get(random.random_range(begin..end)).copied()
     }
 }
@@ -76,9 +77,10 @@ mod tests {
         };
         let minting = ShardPicker::new((0..420).map(|shard| (backup(shard), (shard, 7))).collect());
         let mut random = StdRng::seed_from_u64(1);
-        let (mut turns, mut seen) = (BTreeMap::<_, usize>::new(), BTreeSet::new());
+        let mut turns = BTreeMap::<_, usize>::new();
+        let mut seen = BTreeSet::new();
         for turn in 0..4_200 {
-            let picked: Vec<ShardEpoch> = (0..9).filter_map(|_| minting.pick(&mut random, at(turn))).collect();
+            let picked: Vec<ShardEpoch> = (0..9).filter_map(|_| minting.pick_shard(&mut random, at(turn))).collect();
             assert!(picked.len() == 9 && picked.iter().all(|(_, epoch)| *epoch == 7));
             let backups: BTreeSet<_> = picked.iter().map(|(shard, _)| backup(*shard)).collect();
             assert_eq!(backups.len(), 1, "in turn {turn}: {backups:?}");
@@ -96,9 +98,9 @@ mod tests {
     #[test]
     fn node_without_shards_picks_none() {
         let mut random = StdRng::seed_from_u64(1);
-        assert_eq!(ShardPicker::new(Vec::new()).pick(&mut random, at(3)), None);
-        assert_eq!(ShardPicker::default().pick(&mut random, at(3)), None);
+        assert_eq!(ShardPicker::new(Vec::new()).pick_shard(&mut random, at(3)), None);
+        assert_eq!(ShardPicker::default().pick_shard(&mut random, at(3)), None);
         let one = ShardPicker::new(vec![(Some(2), (5, 1))]);
-        assert!((0..100).all(|turn| one.pick(&mut random, at(turn)) == Some((5, 1))));
+        assert!((0..100).all(|turn| one.pick_shard(&mut random, at(turn)) == Some((5, 1))));
     }
 }

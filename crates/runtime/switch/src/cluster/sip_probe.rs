@@ -28,21 +28,21 @@ impl SipProbe for NodeSipProbe {
 impl NodeSipProbe {
     /// Whether a node responds at `address` or its port is closed; `None` if neither is known.
     pub(crate) async fn is_running(&self, address: &str) -> Option<bool> {
-        tokio::time::timeout(NODE_SIP_PROBE_TIMEOUT, ask(&*self.0, address)).await.ok()?
+        tokio::time::timeout(NODE_SIP_PROBE_TIMEOUT, probe_address(&*self.0, address)).await.ok()?
     }
 }
 
-async fn ask(net: &dyn UdpSocketFactory, address: &str) -> Option<bool> {
+async fn probe_address(net: &dyn UdpSocketFactory, address: &str) -> Option<bool> {
     let to = lookup_host(address).await.ok()?.next()?;
     let socket = net.connect(to).ok()?;
-    let request = request(to, socket.local().ok()?);
+    let request = build_options(to, socket.local().ok()?);
     let mut buffer = [0; 2048];
     let failed = |error: io::Error| (error.kind() == io::ErrorKind::ConnectionRefused).then_some(false);
     loop {
         if let Err(error) = socket.try_send(&request, to) {
             return failed(error);
         }
-        match tokio::time::timeout(NODE_PROBE_RETRANSMIT_INTERVAL, receive(&*socket, &mut buffer)).await {
+        match tokio::time::timeout(NODE_PROBE_RETRANSMIT_INTERVAL, receive_datagram(&*socket, &mut buffer)).await {
             Ok(Ok(length)) => return buffer[..length].starts_with(b"SIP/2.0 ").then_some(true),
             Ok(Err(error)) => return failed(error),
             Err(_) => {}
@@ -50,7 +50,7 @@ async fn ask(net: &dyn UdpSocketFactory, address: &str) -> Option<bool> {
     }
 }
 
-async fn receive(socket: &dyn DatagramSocket, buffer: &mut [u8]) -> io::Result<usize> {
+async fn receive_datagram(socket: &dyn DatagramSocket, buffer: &mut [u8]) -> io::Result<usize> {
     loop {
         readable(socket).await?;
         match socket.try_receive(buffer) {
@@ -61,7 +61,7 @@ async fn receive(socket: &dyn DatagramSocket, buffer: &mut [u8]) -> io::Result<u
 }
 
 /// An OPTIONS request from a socket that is used for nothing else.
-pub(crate) fn request(to: SocketAddr, local: SocketAddr) -> bytes::Bytes {
+pub(crate) fn build_options(to: SocketAddr, local: SocketAddr) -> bytes::Bytes {
     // Each probe has its own port, which therefore serves as a unique ID.
     let own = local.port();
     MessageBuilder::request(Method::Options, &format!("sip:{to}"))

@@ -20,10 +20,11 @@ impl Cluster {
     #[must_use]
     pub fn other_clocks(&self) -> Option<Vec<Wall>> {
         let Some(mesh) = self.mesh() else { return Some(Vec::new()) };
-        let (peers, voters) = (mesh.peers(), self.tables.voters());
+        let peers = mesh.peers();
+        let voters = self.tables.voters();
         let (mut nodes, times): (Vec<_>, Vec<_>) =
             peers.iter().filter(|peer| peer.is_up()).filter_map(|peer| Some((peer.id, peer.time?))).unzip();
-        nodes.push(self.me());
+        nodes.push(self.own_node_id());
         (nodes.iter().filter(|node| voters.contains(*node)).count() * 2 > voters.len()).then_some(times)
     }
 

@@ -32,56 +32,61 @@ struct AnsweredLegCreditWaiter {
 }
 
 impl CreditWaiter for AttemptCreditWaiter {
-    fn granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation> {
+    fn on_granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation> {
         let Self { call, purpose, number, account, .. } = *self;
         // Record it before notifying the call, so that it is released if the call is removed.
         let unclaimed = call.slot.add_reservation(number, &account, reservation);
-        if unclaimed.is_some() || call.cast(waited(purpose, Ok(()))) {
+        if unclaimed.is_some() || call.cast(admission_result_message(purpose, Ok(()))) {
             return unclaimed;
         }
-        call.slot.reservations(|reservations| reservations.take(number, &account))
+        call.slot.with_reservations(|reservations| reservations.take_reservation(number, &account))
     }
 
-    fn refused(self: Box<Self>, why: CreditRefusal) {
+    fn on_refused(self: Box<Self>, why: CreditRefusal) {
         let Self { call, mut purpose, fallback, .. } = *self;
-        let result = if fall_back(&mut purpose, fallback) { Ok(()) } else { Err(refused(why)) };
-        call.cast(waited(purpose, result));
+        let result =
+            if use_fallback_reservation(&mut purpose, fallback) { Ok(()) } else { Err(count_and_convert_refusal(why)) };
+        call.cast(admission_result_message(purpose, result));
     }
 }
 
 impl CreditWaiter for AnsweredLegCreditWaiter {
-    fn granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation> {
+    fn on_granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation> {
         let unclaimed = self.call.slot.add_reservation(self.attempt, &self.account, reservation);
-        self.notify();
+        self.report_reservation_to_call();
         unclaimed
     }
 
-    fn refused(self: Box<Self>, why: CreditRefusal) {
+    fn on_refused(self: Box<Self>, why: CreditRefusal) {
         count_unless_bundle(&self.account, why);
-        self.notify();
+        self.report_reservation_to_call();
     }
 }
 
 impl AnsweredLegCreditWaiter {
     /// Reports the leg's total credit reservation to its call, which then computes how long it may continue.
-    fn notify(&self) {
-        self.call.cast(CallMessage::Input(Box::new(reserved(&self.call.slot, self.attempt, &self.account))));
+    fn report_reservation_to_call(&self) {
+        self.call.cast(CallMessage::Input(Box::new(reserved_credit_input(
+            &self.call.slot,
+            self.attempt,
+            &self.account,
+        ))));
     }
 }
 
 /// Makes `fallback` an attempt's next reservation, and returns whether there is one.
-fn fall_back(purpose: &mut ChannelPurpose, fallback: Option<Box<RequiredCredit>>) -> bool {
+fn use_fallback_reservation(purpose: &mut ChannelPurpose, fallback: Option<Box<RequiredCredit>>) -> bool {
     let (ChannelPurpose::Egress { wants, .. }, Some(fallback)) = (purpose, fallback) else { return false };
     wants.push(*fallback);
     true
 }
 
-fn waited(purpose: ChannelPurpose, result: Result<(), ChannelRefusal>) -> CallMessage {
-    CallMessage::Channel(Box::new(AdmissionResult { purpose, step: AdmissionStage::Money, result }))
+fn admission_result_message(purpose: ChannelPurpose, result: Result<(), ChannelRefusal>) -> CallMessage {
+    CallMessage::Channel(Box::new(AdmissionResult { purpose, stage: AdmissionStage::Money, result }))
 }
 
-fn refused(why: CreditRefusal) -> ChannelRefusal {
-    count(why);
+fn count_and_convert_refusal(why: CreditRefusal) -> ChannelRefusal {
+    count_refusal(why);
     match why {
         CreditRefusal::Empty => ChannelRefusal::Credit,
         CreditRefusal::Unreachable | CreditRefusal::Crowded => ChannelRefusal::NoBooks,
@@ -91,11 +96,11 @@ fn refused(why: CreditRefusal) -> ChannelRefusal {
 /// A call that a bundle refuses continues with money.
 fn count_unless_bundle(book: &str, why: CreditRefusal) {
     if BundleBookName::named(book).is_none() {
-        count(why);
+        count_refusal(why);
     }
 }
 
-fn count(why: CreditRefusal) {
+fn count_refusal(why: CreditRefusal) {
     let reason = match why {
         CreditRefusal::Empty => "empty",
         CreditRefusal::Unreachable => "unreachable",
@@ -108,7 +113,7 @@ impl CallEffectExecutor {
     /// Reserves credit from each paying account, once an attempt has all its channels. Returns `Continue` if all of it
     /// is granted immediately. Otherwise returns `Break`, with a refusal or with `Done` if the call must wait. After a
     /// refusal, closing the attempt's CDR releases the reservations already made.
-    pub(crate) fn enter_credit(
+    pub(crate) fn reserve_credit_for_attempt(
         &self,
         me: &CallRef,
         mut purpose: ChannelPurpose,
@@ -126,21 +131,23 @@ impl CallEffectExecutor {
                     fallback: wants.fallback.clone(),
                 })
             };
-            match self.credit.reserve(&wants.account, missing(&me.slot, number, &wants), wait) {
+            match self.credit.reserve_credit(&wants.account, missing_credit(&me.slot, number, &wants), wait) {
                 CreditReserveOutcome::Now(reservation) => {
-                    self.credit.begun.kept.increment(1);
+                    self.credit.attempt_counters.served_locally.increment(1);
                     self.note_reservation(&me.slot, number, &wants.account, reservation);
                 }
                 CreditReserveOutcome::Uncounted => {}
                 CreditReserveOutcome::Refused(why) => {
-                    if fall_back(&mut purpose, wants.fallback) {
+                    if use_fallback_reservation(&mut purpose, wants.fallback) {
                         continue;
                     }
-                    self.leave(&me.slot, purpose.leg(), false);
-                    return ControlFlow::Break(EffectOutcome::Answer(purpose.refusal().input(refused(why))));
+                    self.release_leg_channel(&me.slot, purpose.channel_target(), false);
+                    return ControlFlow::Break(EffectOutcome::Answer(
+                        purpose.channel_direction().refusal_input(count_and_convert_refusal(why)),
+                    ));
                 }
                 CreditReserveOutcome::Later => {
-                    self.credit.begun.asked.increment(1);
+                    self.credit.attempt_counters.sent_to_ledger.increment(1);
                     return ControlFlow::Break(EffectOutcome::Done);
                 }
             }
@@ -149,19 +156,21 @@ impl CallEffectExecutor {
     }
 
     /// Extends an answered leg's credit reservation. The reservation of a call that has ended is left unchanged.
-    pub(crate) fn reserve(
+    pub(crate) fn extend_leg_reservation(
         &self,
         slot: &CallSlot,
         me: Option<CallRef>,
         attempt: u32,
         wants: &RequiredCredit,
     ) -> EffectOutcome {
-        let want = missing(slot, attempt, wants);
-        if let Some(me) = me.filter(|_| want.most > Money::ZERO) {
+        let want = missing_credit(slot, attempt, wants);
+        if let Some(me) = me
+            && want.most > Money::ZERO
+        {
             let wait = || -> Box<dyn CreditWaiter> {
                 Box::new(AnsweredLegCreditWaiter { call: me, attempt, account: wants.account.clone() })
             };
-            match self.credit.reserve(&wants.account, want, wait) {
+            match self.credit.reserve_credit(&wants.account, want, wait) {
                 CreditReserveOutcome::Now(reservation) => {
                     self.note_reservation(slot, attempt, &wants.account, reservation)
                 }
@@ -174,79 +183,89 @@ impl CallEffectExecutor {
                 CreditReserveOutcome::Later => return EffectOutcome::Done,
             }
         }
-        EffectOutcome::Answer(reserved(slot, attempt, &wants.account))
+        EffectOutcome::Answer(reserved_credit_input(slot, attempt, &wants.account))
     }
 
     fn note_reservation(&self, slot: &CallSlot, attempt: u32, account: &Name, reservation: Reservation) {
         if let Some(unclaimed) = slot.add_reservation(attempt, account, reservation) {
-            self.credit.release(account, unclaimed, Money::ZERO);
+            self.credit.release_reservation(account, unclaimed, Money::ZERO);
         }
     }
 
     /// Settles a leg's credit when `record` closes its CDR row: the cost counts as spent, and the rest of its
     /// reservations is released.
-    pub(crate) fn charge(&self, slot: &CallSlot, record: &CdrOperation) {
+    pub(crate) fn settle_leg_credit(&self, slot: &CallSlot, record: &CdrOperation) {
         let CdrOperation::Close(row) = record else { return };
         if row.answered.is_some() && *row.reason == *CDR_REASON_NO_CREDIT {
             metrics::counter!("tandem_credit_ended_total").increment(1);
         }
-        if let Some(deal) = row.deal.as_deref().filter(|_| row.answered.is_some()) {
+        if let Some(rating) = row.deal.as_deref()
+            && row.answered.is_some()
+        {
             let view = self.trunks.view();
             let is_limited = |payer: &Name| view.account(payer).is_some_and(|account| CreditTerms::may_hold(account));
             // Most accounts have no credit limit, so their amounts are not computed here.
-            let costs =
-                deal.payers().any(is_limited).then(|| ledger::costs(view.tables(), deal, row.duration_ms, row.started));
+            let costs = rating
+                .payers()
+                .any(is_limited)
+                .then(|| ledger::costs(view.tables(), rating, row.duration_ms, row.started));
             for (payer, cost) in costs.into_iter().flatten().filter(|(payer, _)| is_limited(payer)) {
-                let reservation = slot.reservations(|reservations| reservations.take_book(row.attempt, payer));
-                self.credit.release(payer, reservation, cost);
+                let reservation =
+                    slot.with_reservations(|reservations| reservations.take_account_reservations(row.attempt, payer));
+                self.credit.release_reservation(payer, reservation, cost);
                 if let Some(account) = view.account(payer) {
                     self.charge_bundles(slot, row, account);
                 }
             }
         }
-        self.release_unspent(slot.reservations(|reservations| reservations.take_closed(row.attempt, row.is_final)));
+        self.release_unspent(
+            slot.with_reservations(|reservations| {
+                reservations.take_reservations_of_closed_row(row.attempt, row.is_final)
+            }),
+        );
     }
 
     /// Counts a leg's billed seconds against an account's bundles, also those for which it has reserved money.
     fn charge_bundles(&self, slot: &CallSlot, row: &CdrRow, account: &Account) {
-        for tariff in row.deal.iter().flat_map(|deal| deal.tariffs_of(&account.name)) {
+        for tariff in row.deal.iter().flat_map(|rating| rating.tariffs_of(&account.name)) {
             let Some(bundle) = BundleBookName::of(account, tariff, row.ended) else { continue };
-            let (book, billed) = (bundle.name(), tariff.charge(row.duration_ms));
-            let reservation = slot.reservations(|reservations| reservations.take(row.attempt, &book));
+            let book = bundle.name();
+            let billed = tariff.charge(row.duration_ms);
+            let reservation = slot.with_reservations(|reservations| reservations.take_reservation(row.attempt, &book));
             let left = self.credit.tables.ledger().bundle_left(account, bundle);
             let used = if billed.amount.is_zero() { Money::ZERO } else { units(billed.seconds).min(left) };
-            self.credit.release(&book, reservation.unwrap_or_default(), used);
+            self.credit.release_reservation(&book, reservation.unwrap_or_default(), used);
         }
     }
 
     /// Releases the credit that was kept for late answers which can no longer come, or have been charged.
     pub(crate) fn release_kept_credit(&self, slot: &CallSlot, call: &Call) {
-        let is_over = |attempt| call.chargeable_abandoned().all(|pending| pending != attempt);
-        self.release_unspent(slot.reservations(|reservations| reservations.take_kept(is_over)));
+        let is_over = |attempt| call.chargeable_abandoned_attempts().all(|pending| pending != attempt);
+        self.release_unspent(slot.with_reservations(|reservations| reservations.take_kept_reservations(is_over)));
     }
 
     /// Gives up the credit reservations that a call still has when it is removed from this node.
     pub(crate) fn return_reservations(&self, slot: &CallSlot) {
-        for (account, reservation) in slot.reservations(CallCreditReservations::take_all) {
-            self.credit.surrender(&account, reservation);
+        for (account, reservation) in slot.with_reservations(CallCreditReservations::take_all) {
+            self.credit.surrender_reservation(&account, reservation);
         }
     }
 
     fn release_unspent(&self, reservations: Vec<(Name, Reservation)>) {
         for (account, reservation) in reservations {
-            self.credit.release(&account, reservation, Money::ZERO);
+            self.credit.release_reservation(&account, reservation, Money::ZERO);
         }
     }
 
     /// Recreates the credit reservations of a call taken over from another node. `failed` is that node if it has
     /// failed.
     pub(crate) fn adopt_reservations(&self, slot: &CallSlot, call: &Call, failed: Option<u64>) {
-        let all = call.reservations();
+        let all = call.credit_reservations();
         for (attempt, account, amount) in all.iter().cloned() {
             let of_leg = all.iter().filter(|(other, ..)| *other == attempt).map(|(_, name, _)| &**name);
             let limits = LimitScope::of(&account, of_leg);
-            let inherited = failed.map(|node| (node, limits.funds(call.spent(attempt, &account))));
-            let reservation = self.credit.adopt(&account, limits.funds(amount), inherited);
+            let inherited = failed.map(|node| (node, limits.funds(call.spent_credit(attempt, &account))));
+            let reservation = self.credit.adopt_reservation(&account, limits.funds(amount), inherited);
             self.note_reservation(slot, attempt, &account, reservation);
         }
     }
@@ -254,21 +273,24 @@ impl CallEffectExecutor {
 
 /// Builds the input that lists all the credit reservations of a call's attempt.
 pub(crate) fn attempt_reservations(slot: &CallSlot, attempt: u32) -> Input {
-    Input::AttemptReservations { attempt, totals: slot.reservations(|reservations| reservations.totals(attempt)) }
+    Input::AttemptReservations {
+        attempt,
+        totals: slot.with_reservations(|reservations| reservations.totals_by_account(attempt)),
+    }
 }
 
 /// Builds the input that reports to a call how much credit one of its legs has reserved from an account.
-fn reserved(slot: &CallSlot, attempt: u32, account: &Name) -> Input {
+fn reserved_credit_input(slot: &CallSlot, attempt: u32, account: &Name) -> Input {
     Input::Reserved {
         attempt,
         account: account.clone(),
-        total: slot.reservations(|reservations| reservations.total(attempt, account)),
+        total: slot.with_reservations(|reservations| reservations.total_from_account(attempt, account)),
     }
 }
 
 /// The credit that a leg still needs beyond what it has reserved.
-fn missing(slot: &CallSlot, attempt: u32, wants: &RequiredCredit) -> ReservationRequest {
-    let total = slot.reservations(|reservations| reservations.total(attempt, &wants.account));
+fn missing_credit(slot: &CallSlot, attempt: u32, wants: &RequiredCredit) -> ReservationRequest {
+    let total = slot.with_reservations(|reservations| reservations.total_from_account(attempt, &wants.account));
     let rest = |amount: Money| (amount - total).max(Money::ZERO);
     ReservationRequest { least: rest(wants.amount.least), most: rest(wants.amount.most), ..wants.amount }
 }

@@ -20,7 +20,7 @@ const MAX_CREDIT_BATCH_ACCOUNTS: usize = 2_048;
 /// The credit requests currently being proposed to the ledger, and the pending result.
 struct InFlightCreditRequests {
     requests: Vec<(Arc<Wallet>, CreditRequest)>,
-    ended: JoinHandle<Result<(), raft_store::TableStoreError>>,
+    task: JoinHandle<Result<(), raft_store::TableStoreError>>,
 }
 
 /// Starts the task that submits this node's credit requests to the ledger.
@@ -28,38 +28,38 @@ struct InFlightCreditRequests {
 /// # Errors
 /// [`Error::Spawn`].
 pub(crate) async fn spawn(credit: Arc<CreditAllocations>, supervisor: ActorCell) -> Result<ActorCell, Error> {
-    Ok(supervise::tasked(Box::pin(serve(credit)), supervisor).await?)
+    Ok(supervise::tasked(Box::pin(serve_credit_requests(credit)), supervisor).await?)
 }
 
-async fn serve(credit: Arc<CreditAllocations>) -> String {
+async fn serve_credit_requests(credit: Arc<CreditAllocations>) -> String {
     let mut changes = credit.tables.books_watch();
     let mut seen = credit.tables.books().version();
     let mut entering: Option<InFlightCreditRequests> = None;
-    credit.restart();
+    credit.fail_outstanding_requests();
     let mut reviewed_at = supervise::now().mono;
     loop {
         let now = supervise::now().mono;
         if now.since(reviewed_at) >= SPARE_CREDIT_REVIEW_INTERVAL {
             reviewed_at = now;
-            credit.review();
+            credit.return_spare_credit();
         }
-        let next = credit.tick();
+        let next = credit.run_timers();
         if entering.is_none() {
-            entering = credit.enter();
+            entering = credit.submit_pending_requests();
         }
         let pause =
             next.map_or(MAX_CREDIT_TASK_SLEEP, |next| next.since(supervise::now().mono).min(MAX_CREDIT_TASK_SLEEP));
         tokio::select! {
             () = credit.wake.notified() => {}
-            is_there = changed(&mut changes) => {
+            is_there = wait_for_change(&mut changes) => {
                 if !is_there {
                     return "the table store has stopped".to_owned();
                 }
-                seen = credit.read_changed(seen);
+                seen = credit.reload_changed_wallets(seen);
             }
-            entered = ended(&mut entering) => {
+            entered = wait_for_submitted_requests(&mut entering) => {
                 if let Some(InFlightCreditRequests { requests, .. }) = entering.take() {
-                    credit.entered(&requests, entered);
+                    credit.on_requests_submitted(&requests, entered);
                 }
             }
             () = tokio::time::sleep(pause + Duration::from_millis(1)) => {}
@@ -67,14 +67,16 @@ async fn serve(credit: Arc<CreditAllocations>) -> String {
     }
 }
 
-async fn changed(changes: &mut watch::Receiver<u64>) -> bool {
+async fn wait_for_change(changes: &mut watch::Receiver<u64>) -> bool {
     changes.changed().await.is_ok()
 }
 
 /// Waits for the result of the credit requests being proposed to the ledger; never returns if there are none.
-async fn ended(entering: &mut Option<InFlightCreditRequests>) -> Result<(), raft_store::TableStoreError> {
+async fn wait_for_submitted_requests(
+    entering: &mut Option<InFlightCreditRequests>,
+) -> Result<(), raft_store::TableStoreError> {
     match entering {
-        Some(entering) => match (&mut entering.ended).await {
+        Some(entering) => match (&mut entering.task).await {
             Ok(entered) => entered,
             Err(stopped) => Err(raft_store::TableStoreError::Fault(stopped.to_string())),
         },
@@ -85,39 +87,41 @@ async fn ended(entering: &mut Option<InFlightCreditRequests>) -> Result<(), raft
 impl CreditAllocations {
     /// Marks all outstanding credit requests as failed, because after a restart this task does not know which of them
     /// were already submitted.
-    fn restart(&self) {
+    fn fail_outstanding_requests(&self) {
         let wallets: Vec<Arc<Wallet>> = self.wallets.read().values().map(Arc::clone).collect();
         self.requests.lock().clear();
         let now = supervise::now();
         for wallet in wallets {
-            self.work(&wallet, now, |state| state.member.failed(now.mono, state.member.sequence()));
+            self.with_wallet_state(&wallet, now, |state| {
+                state.node_credit.failed(now.mono, state.node_credit.sequence())
+            });
         }
     }
 
     /// Returns the spare credit that the accounts' recent spending no longer justifies.
-    fn review(&self) {
+    fn return_spare_credit(&self) {
         let wallets: Vec<Arc<Wallet>> = self.wallets.read().values().map(Arc::clone).collect();
         let now = supervise::now();
         for wallet in wallets {
-            self.work(&wallet, now, |state| state.member.review(now.mono));
+            self.with_wallet_state(&wallet, now, |state| state.node_credit.review(now.mono));
         }
     }
 
     /// Handles the expired timers of the accounts' credit state, and returns the next deadline.
-    fn tick(&self) -> Option<Instant> {
-        let busy: Vec<Arc<Wallet>> = self.busy.lock().values().map(Arc::clone).collect();
+    fn run_timers(&self) -> Option<Instant> {
+        let busy: Vec<Arc<Wallet>> = self.wallets_with_timers.lock().values().map(Arc::clone).collect();
         let now = supervise::now();
         let next = busy.into_iter().filter_map(|wallet| {
-            self.work(&wallet, now, |state| {
-                state.member.handle_timeout(now.mono);
-                state.member.poll_timeout()
+            self.with_wallet_state(&wallet, now, |state| {
+                state.node_credit.handle_timeout(now.mono);
+                state.node_credit.poll_timeout()
             })
         });
         next.min()
     }
 
     /// Submits the pending credit requests to the ledger, if there are any.
-    fn enter(&self) -> Option<InFlightCreditRequests> {
+    fn submit_pending_requests(&self) -> Option<InFlightCreditRequests> {
         let mut requests: Vec<(Arc<Wallet>, CreditRequest)> = {
             let mut waiting = self.requests.lock();
             let some = waiting.len().min(MAX_CREDIT_BATCH_ACCOUNTS);
@@ -126,11 +130,11 @@ impl CreditAllocations {
         if requests.is_empty() {
             return None;
         }
-        if !self.all_support(BUNDLE_TAKEOVER_PROTOCOL) {
+        if !self.all_members_support(BUNDLE_TAKEOVER_PROTOCOL) {
             // An older member would ignore the field, and so compute another ledger.
             for (wallet, request) in &mut requests {
                 request.inherited_bundled.clear();
-                wallet.state.lock().member.forget_inherited_bundled();
+                wallet.state.lock().node_credit.forget_inherited_bundled();
             }
         }
         let entries: Vec<BalanceOperation> = {
@@ -138,12 +142,16 @@ impl CreditAllocations {
             requests.iter().flat_map(|(wallet, request)| ledger.credit_entries(&wallet.name, request.clone())).collect()
         };
         let tables = self.tables.clone();
-        Some(InFlightCreditRequests { requests, ended: supervise::spawn(async move { tables.money(entries).await }) })
+        Some(InFlightCreditRequests { requests, task: supervise::spawn(async move { tables.money(entries).await }) })
     }
 
-    fn entered(&self, requests: &[(Arc<Wallet>, CreditRequest)], entered: Result<(), raft_store::TableStoreError>) {
+    fn on_requests_submitted(
+        &self,
+        requests: &[(Arc<Wallet>, CreditRequest)],
+        entered: Result<(), raft_store::TableStoreError>,
+    ) {
         match entered {
-            Ok(()) => self.read(requests.iter().map(|(wallet, _)| Arc::clone(wallet)).collect()),
+            Ok(()) => self.reload_wallets(requests.iter().map(|(wallet, _)| Arc::clone(wallet)).collect()),
             Err(error) => {
                 tracing::warn!(%error, "credit: failed to get credit from the ledger; calls continue on the credit that this node holds");
                 metrics::counter!("tandem_credit_unreachable_total").increment(1);
@@ -152,12 +160,12 @@ impl CreditAllocations {
         let now = supervise::now();
         for (wallet, request) in requests {
             // This has no effect on a request that reached the ledger and was answered.
-            self.work(wallet, now, |state| state.member.failed(now.mono, request.sequence));
+            self.with_wallet_state(wallet, now, |state| state.node_credit.failed(now.mono, request.sequence));
         }
     }
 
     /// Reads the ledger state of the accounts that changed since version `seen`, and returns the new version.
-    fn read_changed(&self, seen: u64) -> u64 {
+    fn reload_changed_wallets(&self, seen: u64) -> u64 {
         let (version, changed) = {
             let books = self.tables.books();
             let wallets = self.wallets.read();
@@ -167,14 +175,14 @@ impl CreditAllocations {
             };
             (books.version(), changed)
         };
-        self.read(changed);
+        self.reload_wallets(changed);
         version
     }
 
-    fn read(&self, wallets: Vec<Arc<Wallet>>) {
+    fn reload_wallets(&self, wallets: Vec<Arc<Wallet>>) {
         let now = supervise::now();
         for wallet in wallets {
-            self.work(&wallet, now, |state| self.refresh(&wallet.name, state, now));
+            self.with_wallet_state(&wallet, now, |state| self.read_account_and_balance(&wallet.name, state, now));
         }
     }
 }

@@ -18,7 +18,7 @@ struct LegCreditReservation {
 }
 
 impl LegCreditReservation {
-    fn is(&self, attempt: u32, account: &str) -> bool {
+    fn is_for(&self, attempt: u32, account: &str) -> bool {
         self.attempt == attempt && *self.account == *account
     }
 
@@ -30,8 +30,8 @@ impl LegCreditReservation {
 impl CallCreditReservations {
     /// Adds to a leg's reservation. [`CallSlot::reservation`](crate::calls::slot::CallSlot::stake) first checks that
     /// the call still exists.
-    pub(crate) fn add(&mut self, attempt: u32, account: &Name, reservation: Reservation) {
-        match self.0.iter_mut().find(|leg| leg.is(attempt, account)) {
+    pub(crate) fn add_reservation(&mut self, attempt: u32, account: &Name, reservation: Reservation) {
+        match self.0.iter_mut().find(|leg| leg.is_for(attempt, account)) {
             Some(leg) => leg.reservation = leg.reservation.with(reservation),
             None => {
                 self.0.push(LegCreditReservation { attempt, account: account.clone(), reservation, is_kept: false })
@@ -40,39 +40,39 @@ impl CallCreditReservations {
     }
 
     /// The total credit that a leg has reserved from an account.
-    pub(super) fn total(&self, attempt: u32, account: &str) -> Money {
-        self.0.iter().find(|leg| leg.is(attempt, account)).map_or(Money::ZERO, LegCreditReservation::total)
+    pub(super) fn total_from_account(&self, attempt: u32, account: &str) -> Money {
+        self.0.iter().find(|leg| leg.is_for(attempt, account)).map_or(Money::ZERO, LegCreditReservation::total)
     }
 
     /// The total credit that a leg has reserved from each of its accounts.
-    pub(super) fn totals(&self, attempt: u32) -> Vec<(Name, Money)> {
+    pub(super) fn totals_by_account(&self, attempt: u32) -> Vec<(Name, Money)> {
         self.0.iter().filter(|leg| leg.attempt == attempt).map(|leg| (leg.account.clone(), leg.total())).collect()
     }
 
     /// Removes and returns a leg's credit reservation from an account.
-    pub(super) fn take(&mut self, attempt: u32, account: &str) -> Option<Reservation> {
-        let at = self.0.iter().position(|leg| leg.is(attempt, account))?;
+    pub(super) fn take_reservation(&mut self, attempt: u32, account: &str) -> Option<Reservation> {
+        let at = self.0.iter().position(|leg| leg.is_for(attempt, account))?;
         Some(self.0.swap_remove(at).reservation)
     }
 
     /// Removes and returns all that a leg has reserved from an account's balance and daily limit.
-    pub(super) fn take_book(&mut self, attempt: u32, account: &str) -> Reservation {
+    pub(super) fn take_account_reservations(&mut self, attempt: u32, account: &str) -> Reservation {
         let legs = self.0.extract_if(.., |leg| leg.attempt == attempt && book_of(&leg.account) == account);
         legs.fold(Reservation::default(), |sum, leg| sum.with(leg.reservation))
     }
 
-    /// Exempts a leg from [`Self::take_closed`].
-    pub(crate) fn keep(&mut self, attempt: u32) {
+    /// Exempts a leg from [`Self::take_reservations_of_closed_row`].
+    pub(crate) fn keep_after_close(&mut self, attempt: u32) {
         self.0.iter_mut().for_each(|leg| leg.is_kept |= leg.attempt == attempt);
     }
 
     /// Removes and returns the reservations that end with a CDR row: those of its leg, or all if it is the final row.
-    pub(super) fn take_closed(&mut self, attempt: u32, is_final: bool) -> Vec<(Name, Reservation)> {
+    pub(super) fn take_reservations_of_closed_row(&mut self, attempt: u32, is_final: bool) -> Vec<(Name, Reservation)> {
         self.take_if(|leg| !leg.is_kept && (is_final || leg.attempt == attempt))
     }
 
     /// Removes and returns the kept reservations of the attempts that `is_over` selects.
-    pub(super) fn take_kept(&mut self, is_over: impl Fn(u32) -> bool) -> Vec<(Name, Reservation)> {
+    pub(super) fn take_kept_reservations(&mut self, is_over: impl Fn(u32) -> bool) -> Vec<(Name, Reservation)> {
         self.take_if(|leg| leg.is_kept && is_over(leg.attempt))
     }
 
@@ -102,26 +102,31 @@ mod tests {
 
     #[test]
     fn kept_reservation_outlasts_the_final_row_until_its_invite_is_over() {
-        let (mut reservations, account) = (CallCreditReservations::default(), Name::from("a"));
-        reservations.add(1, &account, reservation(5));
-        reservations.add(2, &account, reservation(7));
-        reservations.keep(1);
-        assert_eq!(reservations.take_kept(|attempt| attempt == 2), []);
-        assert_eq!(reservations.take_closed(1, true), [(account.clone(), reservation(7))]);
-        assert_eq!(reservations.take_kept(|attempt| attempt == 1), [(account, reservation(5))]);
+        let mut reservations = CallCreditReservations::default();
+        let account = Name::from("a");
+        reservations.add_reservation(1, &account, reservation(5));
+        reservations.add_reservation(2, &account, reservation(7));
+        reservations.keep_after_close(1);
+        assert_eq!(reservations.take_kept_reservations(|attempt| attempt == 2), []);
+        assert_eq!(reservations.take_reservations_of_closed_row(1, true), [(account.clone(), reservation(7))]);
+        assert_eq!(reservations.take_kept_reservations(|attempt| attempt == 1), [(account, reservation(5))]);
     }
 
     #[test]
     fn leg_releases_its_reservation_once() {
-        let (mut reservations, account) = (CallCreditReservations::default(), Name::from("a"));
+        let mut reservations = CallCreditReservations::default();
+        let account = Name::from("a");
         [(1, 5), (1, 2), (2, 1)]
             .into_iter()
-            .for_each(|(leg, amount)| reservations.add(leg, &account, reservation(amount)));
-        reservations.add(1, &"b".into(), reservation(3));
-        assert_eq!([(1, "a"), (1, "b"), (3, "a")].map(|(leg, account)| reservations.total(leg, account).0), [7, 3, 0]);
-        assert_eq!(reservations.take(1, "a").map(|reservation| reservation.amount), Some(Money(7)));
-        assert!(reservations.take(1, "a").is_none());
-        assert_eq!(reservations.take_closed(1, false), [("b".into(), reservation(3))]);
+            .for_each(|(leg, amount)| reservations.add_reservation(leg, &account, reservation(amount)));
+        reservations.add_reservation(1, &"b".into(), reservation(3));
+        assert_eq!(
+            [(1, "a"), (1, "b"), (3, "a")].map(|(leg, account)| reservations.total_from_account(leg, account).0),
+            [7, 3, 0]
+        );
+        assert_eq!(reservations.take_reservation(1, "a").map(|reservation| reservation.amount), Some(Money(7)));
+        assert!(reservations.take_reservation(1, "a").is_none());
+        assert_eq!(reservations.take_reservations_of_closed_row(1, false), [("b".into(), reservation(3))]);
         assert_eq!((reservations.take_all().len(), reservations.take_all().len()), (1, 0));
     }
 }

@@ -14,11 +14,11 @@ const CREDIT_SETTLEMENT_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Whether this node may have credit reservations or call costs that the ledger does not know yet. They can come from
 /// calls just taken over, from calls being handed to their new owners, and from calls that ended with an earlier
 /// process of this node.
-pub(crate) fn owes(here: &Calls) -> bool {
-    here.effects.credit.owes()
-        || here.replication.kept.is_sharing_out(&here.cluster, supervise::now().mono)
-        || here.takeover.postponed_count() > 0
-        || !here.effects.records.has_booked_its_past()
+pub(crate) fn has_unreported_credit(calls: &Calls) -> bool {
+    calls.effects.credit.has_unreported_takeover_credit()
+        || calls.replication.replica_store.is_handing_on_calls(&calls.cluster, supervise::now().mono)
+        || calls.takeover.postponed_count() > 0
+        || !calls.effects.records.has_posted_earlier_rows()
 }
 
 /// Whether the credit allocated to ended node processes can be released, because no node still [owes](owes) the ledger
@@ -26,29 +26,31 @@ pub(crate) fn owes(here: &Calls) -> bool {
 ///
 /// All members are queried one after another, twice, since a call may move from an unqueried node to a queried one. The
 /// result is `false` while a member is down, because it may have died with unreported amounts.
-pub(crate) async fn is_reported(here: &Calls, due: &[(NodeId, u64)]) -> bool {
+pub(crate) async fn is_reported(calls: &Calls, due: &[(NodeId, u64)]) -> bool {
     let has_lent = {
-        let books = here.contexts.tables.books();
+        let books = calls.contexts.tables.books();
         due.iter().any(|(node, before)| books.has_lent(*node, *before))
     };
     if !has_lent {
         return true;
     }
-    let (me, replicated) = (here.cluster.me(), here.cluster.replicated());
+    let me = calls.cluster.own_node_id();
+    let replicated = calls.cluster.replicated_state();
     let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
     let others: Vec<NodeId> = others.map(|member| member.id).collect();
-    if !others.iter().all(|node| here.cluster.is_up(*node)) {
+    if !others.iter().all(|node| calls.cluster.is_up(*node)) {
         return false;
     }
-    let question = ReplicationMessage::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: Vec::new() };
+    let question =
+        ReplicationMessage::Ask { incarnation: NodeIncarnation::of_this_node(&calls.cluster), calls: Vec::new() };
     for _ in 0..2 {
-        if owes(here) {
+        if has_unreported_credit(calls) {
             return false;
         }
         for node in &others {
-            let answer = here
+            let answer = calls
                 .cluster
-                .ask(*node, MessageKind::Checkpoint, question.clone(), CREDIT_SETTLEMENT_QUERY_TIMEOUT)
+                .ask_node(*node, MessageKind::Checkpoint, question.clone(), CREDIT_SETTLEMENT_QUERY_TIMEOUT)
                 .await;
             if answer.as_deref().and_then(TakeoverClaimsReply::decode).is_none_or(|known| known.owes) {
                 return false;

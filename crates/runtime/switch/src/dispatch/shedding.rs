@@ -9,7 +9,7 @@ use protection::overload::{AdmissionDecision, AdmissionRequest, FairShareGroup};
 use routing::View;
 use sip::peek::{OverloadRejection, UnparsedMessagePeek};
 use sip::uri::Uri;
-use sip::{Flow, Method};
+use sip::{Flow, Method, status};
 use std::sync::LazyLock;
 
 /// The prefix of the To tag in overload rejections, so that their ACKs can be recognised and dropped at once.
@@ -24,14 +24,14 @@ const OVERLOAD_REGISTER_RETRY_AFTER_S: u32 = 10;
 const MAX_PREFIXED_EMERGENCY_DIGITS: usize = 7;
 
 static AUTHORIZATION_FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"Authorization:"));
-static OVERLOAD_REJECTED_CALLS: LazyLock<Counter> = LazyLock::new(|| counters::rejections("overload"));
+static OVERLOAD_REJECTED_CALLS: LazyLock<Counter> = LazyLock::new(|| counters::rejection_counter("overload"));
 static OVERLOAD_REJECTED_REGISTRATIONS: LazyLock<Counter> =
-    LazyLock::new(|| counters::rejections("overload_registration"));
-static OVERLOAD_DEFERRED_REQUESTS: LazyLock<Counter> = LazyLock::new(|| counters::rejections("backlog"));
+    LazyLock::new(|| counters::rejection_counter("overload_registration"));
+static OVERLOAD_DEFERRED_REQUESTS: LazyLock<Counter> = LazyLock::new(|| counters::rejection_counter("backlog"));
 
 impl SipDispatcher {
     /// Responds 503 to this out-of-dialog request, or drops it, if overload control says so. Returns whether it did.
-    pub(super) fn shed(
+    pub(super) fn shed_if_overloaded(
         &self,
         key: InviteKey,
         peek: &UnparsedMessagePeek<'_>,
@@ -40,14 +40,15 @@ impl SipDispatcher {
     ) -> bool {
         let is_call = matches!(peek.method, Some(Method::Invite | Method::Message));
         let classify = |delay| {
-            let source = if is_call { self.caller(peek, &arrival.flow)? } else { FairShareGroup::Registrations };
+            let source =
+                if is_call { self.fair_share_group_of(peek, &arrival.flow)? } else { FairShareGroup::Registrations };
             let needs_challenge =
                 !matches!(source, FairShareGroup::Trunk(_)) && AUTHORIZATION_FINDER.find(bytes).is_none();
             // Deferring helps only against a backlog in the socket.
             let is_retransmitted = !arrival.flow.transport.is_reliable() && !arrival.waited.is_zero();
             Some(AdmissionRequest { source, delay, needs_challenge, is_retransmitted })
         };
-        let loss_percent = match self.calls.overload.decide(key.bits(), arrival.waited, classify) {
+        let loss_percent = match self.calls.overload.decide_admission(key.low_64_bits(), arrival.waited, classify) {
             AdmissionDecision::Admit => return false,
             AdmissionDecision::Defer => {
                 OVERLOAD_DEFERRED_REQUESTS.increment(1);
@@ -56,7 +57,7 @@ impl SipDispatcher {
             AdmissionDecision::Reject { loss_percent } => loss_percent,
         };
         // Tag and Retry-After come from the key, so that retransmissions get the same response.
-        let random = (key.bits() >> 32) as u32;
+        let random = (key.low_64_bits() >> 32) as u32;
         let retry_after_s =
             if is_call { OVERLOAD_CALL_RETRY_AFTER_S } else { 1 + random % OVERLOAD_REGISTER_RETRY_AFTER_S };
         // Responses of equal length can be batched.
@@ -65,11 +66,11 @@ impl SipDispatcher {
         tag.extend((0..8_u32).rev().filter_map(|digit| char::from_digit((random >> (4 * digit)) & 0xf, 16)));
         let rejection = OverloadRejection { tag: &tag, retry_after_s, loss_percent, now: supervise::now().wall };
         if let (Some(method), Some((response, flow))) = (peek.method, peek.reject(arrival.flow, rejection)) {
-            let outlet = &self.calls.effects.outlet;
+            let sip_sender = &self.calls.effects.sip_sender;
             if arrival.waited.is_zero() {
-                outlet.send(response, &flow);
+                sip_sender.send_message(response, &flow);
             } else {
-                outlet.send_batched(response, (method, 503), &flow);
+                sip_sender.send_batched(response, (method, status::SERVICE_UNAVAILABLE), &flow);
             }
         }
         if is_call { &OVERLOAD_REJECTED_CALLS } else { &OVERLOAD_REJECTED_REGISTRATIONS }.increment(1);
@@ -80,15 +81,16 @@ impl SipDispatcher {
     pub(super) fn is_for_emergency(&self, peek: &UnparsedMessagePeek<'_>, flow: &Flow) -> bool {
         // A long number that only ends like an emergency number must not become a call without a CDR.
         let is_short =
-            || self.is_trunk(*flow) || may_be_emergency(&self.calls.contexts.tables.load(), peek.uri(), Some(0));
-        self.caller(peek, flow).is_none() && (self.calls.effects.records.stores() || is_short())
+            || self.is_from_trunk(*flow) || may_be_emergency(&self.calls.contexts.tables.load(), peek.uri(), Some(0));
+        self.fair_share_group_of(peek, flow).is_none()
+            && (self.calls.effects.records.can_store_new_call() || is_short())
     }
 
     /// The source that overload control attributes a new call to: its trunk, if one is recognised. `None` for a
     /// possible emergency call, which is never rejected.
-    fn caller(&self, peek: &UnparsedMessagePeek<'_>, flow: &Flow) -> Option<FairShareGroup> {
+    fn fair_share_group_of(&self, peek: &UnparsedMessagePeek<'_>, flow: &Flow) -> Option<FairShareGroup> {
         let view = self.calls.contexts.tables.load();
-        let names = self.calls.effects.outlet.transports.names(flow);
+        let names = self.calls.effects.sip_sender.transports.names(flow);
         let certified = names.and_then(|names| names.iter().find_map(|name| view.trunk_by_certificate(name)));
         let trunks = certified.map_or_else(|| view.trunks_from(flow.remote.ip()), std::slice::from_ref);
         // Other parties may call from an address that a customer has listed, and must not share its overload.

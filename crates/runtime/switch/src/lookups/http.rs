@@ -23,7 +23,7 @@ impl HttpLookupPool {
         Self { connections, slots: Semaphore::new(MAX_CONCURRENT_HTTP_LOOKUPS) }
     }
 
-    pub(super) async fn query(&self, request: &Request) -> Result<Answer, Failure> {
+    pub(super) async fn send_query(&self, request: &Request) -> Result<Answer, Failure> {
         let _slot = self.slots.acquire().await;
         let http_request = match &request.description {
             Some(call) => build_post(request, call),
@@ -32,8 +32,8 @@ impl HttpLookupPool {
         };
         let http_request =
             http_request.with_headers(http::authorization(request).map(|value| ("authorization", value)));
-        let mut response = self.connections.send(http_request).await.map_err(|error| failure(&error))?;
-        let body = response.read_body(MAX_BODY_BYTES).await.map_err(|error| failure(&error))?;
+        let mut response = self.connections.send(http_request).await.map_err(|error| to_lookup_failure(&error))?;
+        let body = response.read_body(MAX_BODY_BYTES).await.map_err(|error| to_lookup_failure(&error))?;
         if request.description.is_some() {
             decision::answer(request, response.status, &body)
         } else {
@@ -57,7 +57,7 @@ fn build_post(request: &Request, call: &CallDescription) -> HttpRequest {
         .with_headers(signature.unwrap_or_default())
 }
 
-const fn failure(error: &HttpError) -> Failure {
+const fn to_lookup_failure(error: &HttpError) -> Failure {
     match error {
         HttpError::Timeout(_) => Failure::Timeout,
         HttpError::InvalidResponse(_) => Failure::Invalid,

@@ -18,21 +18,23 @@ use transport::resolver::Resolver;
 const LATE_LOOKUP_RESPONSE_GRACE: Duration = Duration::from_secs(2);
 
 /// Queries a redirect server. The caller enforces the deadline `until`.
-pub(super) async fn query(
+pub(super) async fn query_redirect_server(
     clients: &Arc<ClientTransactions>,
     resolver: &Resolver,
     server: &Gateway,
     request: &Request,
     until: Instant,
 ) -> Result<Answer, Failure> {
-    let hops = hops::find(resolver, std::slice::from_ref(server), None, random::seed()).await.unwrap_or_default();
+    let hops =
+        hops::resolve_gateways(resolver, std::slice::from_ref(server), None, random::seed()).await.unwrap_or_default();
     let hop = hops.first().ok_or(Failure::Unreachable)?;
-    let local = clients.outlet.locals.pick(hop.transport, hop.remote).ok_or(Failure::Unreachable)?;
+    let local = clients.sip_sender.locals.pick_listener(hop.transport, hop.remote).ok_or(Failure::Unreachable)?;
     let flow = Flow::new(hop.transport, local.bound, hop.remote);
     let transaction =
-        SipLookupTransaction { clients: Arc::clone(clients), flow, branch: clients.branch(random::seed()), until };
-    let (invite, (reply, response)) = (transaction.invite(server, request), oneshot::channel());
-    supervise::spawn(supervise::catch_panic("lookup", transaction.run(invite, reply)));
+        SipLookupTransaction { clients: Arc::clone(clients), flow, branch: clients.new_branch(random::seed()), until };
+    let invite = transaction.build_invite(server, request);
+    let (reply, response) = oneshot::channel();
+    supervise::spawn(supervise::catch_panic("lookup", transaction.run_transaction(invite, reply)));
     redirect::answer(request, &response.await.map_err(|_| Failure::Unreachable)?)
 }
 
@@ -44,55 +46,57 @@ struct SipLookupTransaction {
 }
 
 impl SipLookupTransaction {
-    fn head(&self, method: Method, uri: &str, branch: &str) -> MessageBuilder {
-        let (transport, here) = (self.flow.transport.via_token(), self.clients.outlet.locals.advertised(&self.flow));
+    fn begin_request(&self, method: Method, uri: &str, branch: &str) -> MessageBuilder {
+        let transport = self.flow.transport.via_token();
+        let own_address = self.clients.sip_sender.locals.advertised_address(&self.flow);
         MessageBuilder::request(method, uri)
-            .header(Name::Via, format_args!("SIP/2.0/{transport} {here};branch={branch};rport"))
+            .header(Name::Via, format_args!("SIP/2.0/{transport} {own_address};branch={branch};rport"))
             .header(Name::MaxForwards, 70)
             .header(Name::UserAgent, "Tandem")
     }
 
-    fn invite(&self, server: &Gateway, request: &Request) -> Bytes {
-        let here = self.clients.outlet.locals.advertised(&self.flow);
+    fn build_invite(&self, server: &Gateway, request: &Request) -> Bytes {
+        let own_address = self.clients.sip_sender.locals.advertised_address(&self.flow);
         let uri = format!("sip:{}@{};user=phone", request.called, server.address);
         let from = match request.caller {
-            Some(caller) => format!("<sip:{caller}@{here};user=phone>"),
+            Some(caller) => format!("<sip:{caller}@{own_address};user=phone>"),
             None => "<sip:anonymous@anonymous.invalid>".to_owned(),
         };
         let transport = Some(self.flow.transport).filter(|transport| *transport != Transport::Udp);
         let transport = transport.map(|transport| format!(";transport={}", transport.param())).unwrap_or_default();
-        self.head(Method::Invite, &uri, &self.branch)
+        self.begin_request(Method::Invite, &uri, &self.branch)
             .header(Name::From, format_args!("{from};tag={:x}", random::seed()))
             .header(Name::To, format_args!("<{uri}>"))
             .header(Name::CallId, format_args!("{:016x}", random::seed()))
             .header(Name::CSeq, "1 INVITE")
-            .header(Name::Contact, format_args!("<sip:lookup@{here}{transport}>"))
+            .header(Name::Contact, format_args!("<sip:lookup@{own_address}{transport}>"))
             .finish()
     }
 
-    fn send(&self, bytes: Bytes) -> SendOutcome {
-        self.clients.outlet.send(bytes, &self.flow)
+    fn send_bytes(&self, bytes: Bytes) -> SendOutcome {
+        self.clients.sip_sender.send_message(bytes, &self.flow)
     }
 
     /// Runs the transaction (RFC 3261 §17.1.1) until its final response, which goes to `reply`. After the deadline the
     /// INVITE is not retransmitted, and is cancelled if the server is processing it.
-    async fn run(self, invite: Bytes, reply: oneshot::Sender<Message>) {
-        let (mut responses, _waiting) = self.clients.listen(&self.branch);
+    async fn run_transaction(self, invite: Bytes, reply: oneshot::Sender<Message>) {
+        let (mut responses, _waiting) = self.clients.listen_for_responses(&self.branch);
         let is_reliable = self.flow.transport.is_reliable();
         let mut machine = ClientInvite::new(supervise::now().mono, invite.clone(), is_reliable, self.clients.timers());
-        if self.send(invite) == SendOutcome::Unreachable {
+        if self.send_bytes(invite) == SendOutcome::Unreachable {
             return;
         }
         let mut is_cancelled = false;
         loop {
-            let (now, mono) = (Instant::now(), supervise::now().mono);
+            let now = Instant::now();
+            let mono = supervise::now().mono;
             let is_late = now >= self.until;
             if is_late
                 && !is_cancelled
                 && let Some(cancel) = machine.cancel(mono, None)
             {
                 is_cancelled = true;
-                self.send(cancel);
+                self.send_bytes(cancel);
             }
             let resend = machine.poll_timeout().map_or(self.until, |at| self.until.min(now + at.since(mono)));
             tokio::select! {
@@ -109,7 +113,7 @@ impl SipLookupTransaction {
                         return;
                     }
                     if let TransactionAction::Send(again) = machine.handle_timeout(supervise::now().mono) {
-                        self.send(again);
+                        self.send_bytes(again);
                     }
                 }
             }
@@ -119,13 +123,15 @@ impl SipLookupTransaction {
     /// Whether a response is final. If so it is acknowledged, and a session that the server wrongly accepted is ended.
     fn is_final(&self, machine: &mut ClientInvite, response: &Message) -> bool {
         if let TransactionAction::SendAndDeliver(ack) = machine.handle_response(supervise::now().mono, response) {
-            self.send(ack);
+            self.send_bytes(ack);
         }
         let code = response.code().unwrap_or_default();
         if let (200..300, Some(contact)) = (code, response.contact()) {
             for (method, cseq) in [(Method::Ack, "1 ACK"), (Method::Bye, "2 BYE")] {
-                let head = self.head(method, contact.uri, &self.clients.branch(random::seed()));
-                self.send(head.copy(response, &[Name::From, Name::To, Name::CallId]).header(Name::CSeq, cseq).finish());
+                let head = self.begin_request(method, contact.uri, &self.clients.new_branch(random::seed()));
+                self.send_bytes(
+                    head.copy(response, &[Name::From, Name::To, Name::CallId]).header(Name::CSeq, cseq).finish(),
+                );
             }
         }
         code >= 200

@@ -25,12 +25,12 @@ pub(super) struct PortReservations {
 
 impl MediaRelayControl {
     /// Reserves port pairs for a call. Returns `false` if there are too few.
-    pub(crate) fn reserve(&self, id: CallId, pairs: usize) -> bool {
+    pub(crate) fn reserve_port_pairs(&self, id: CallId, pairs: usize) -> bool {
         let mut calls = self.reservations.calls.lock();
         if pairs == 0 || calls.contains_key(&id) {
             return true;
         }
-        let fits = pairs <= self.unreserved();
+        let fits = pairs <= self.unreserved_pair_count();
         if fits {
             calls.insert(id, (pairs, supervise::now().mono + PORT_RESERVATION_TTL));
             self.reservations.pairs.fetch_add(pairs, Relaxed);
@@ -57,19 +57,20 @@ impl MediaRelayControl {
     /// Whether a call can have these ports without taking those reserved for others.
     pub(crate) fn may_allocate(&self, id: CallId, wanted: &RelayPortRequests) -> bool {
         self.reservations.pairs.load(Relaxed) == 0
-            || wanted.iter().flatten().filter(|port| port.held.is_none()).count() <= self.unreserved()
+            || wanted.iter().flatten().filter(|port| port.held.is_none()).count() <= self.unreserved_pair_count()
             || self.reservations.calls.lock().contains_key(&id)
     }
 
     /// Drops expired reservations, and returns whether another call would find no ports.
     pub(crate) fn is_full(&self) -> bool {
-        let (now, mut calls) = (supervise::now().mono, self.reservations.calls.lock());
+        let now = supervise::now().mono;
+        let mut calls = self.reservations.calls.lock();
         calls.retain(|_, (_, until)| now < *until);
         self.reservations.pairs.store(calls.values().map(|(pairs, _)| pairs).sum(), Relaxed);
-        self.unreserved() < SINGLE_STREAM_PORT_PAIRS
+        self.unreserved_pair_count() < SINGLE_STREAM_PORT_PAIRS
     }
 
-    fn unreserved(&self) -> usize {
+    fn unreserved_pair_count(&self) -> usize {
         self.relay.spare_pairs().saturating_sub(self.reservations.pairs.load(Relaxed))
     }
 }

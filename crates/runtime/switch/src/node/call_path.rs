@@ -1,6 +1,6 @@
 //! Declares the actors of the call path, in their starting order.
 
-use super::{ClusterServices, enter};
+use super::{ClusterServices, wait_for_cluster};
 use crate::components::Components;
 use crate::dispatch::SipDispatcher;
 use crate::error::Error;
@@ -19,7 +19,8 @@ type ActorStartResult = Result<ActorCell, Error>;
 /// The tables run on the mesh's runtime, because the leader's lease depends on Raft's heartbeats.
 fn tables_child(keeper: raft_store::Tables, mesh: Option<mesh::SpawnableService>) -> ChildSpec {
     ChildSpec::new("tables", move |up| {
-        let (keeper, mesh) = (keeper.clone(), mesh.clone());
+        let keeper = keeper.clone();
+        let mesh = mesh.clone();
         async move {
             Ok::<_, Error>(match mesh {
                 Some(mesh) => mesh.spawn_actor(keeper, (), up).await?,
@@ -30,73 +31,63 @@ fn tables_child(keeper: raft_store::Tables, mesh: Option<mesh::SpawnableService>
 }
 
 /// The call path's branch of the tree. Children start in dependency order, and a failure restarts all later ones.
-pub(super) fn plan(
-    parts: &Arc<Components>,
+pub(super) fn supervision_plan(
+    components: &Arc<Components>,
     names: (String, String),
     registrations: &Registrations,
     inbox: Arc<SipDispatcher>,
     others: ClusterServices,
 ) -> SupervisorSpec {
-    let ClusterServices { keeper, mesh, .. } = others;
-    let tables = tables_child(keeper, mesh.clone());
+    let ClusterServices { table_store, mesh, .. } = others;
+    let tables = tables_child(table_store, mesh.clone());
     let mesh = mesh.map(|service| {
         ChildSpec::new("mesh", move |up| {
             let service = service.clone();
             async move { Ok::<_, Error>(service.spawn(up).await?) }
         })
     });
-    let relay = child(parts, "relay", |parts, up| async move { supervised(relay_plan(&parts), up).await });
-    let shared = registrations.clone();
-    let followed = registrations.clone();
-    let follower = child(parts, "cluster", move |parts, up| {
-        let registrations = followed.clone();
-        async move {
-            enter(&parts.calls).await?;
-            super::cluster_watcher::spawn(Arc::clone(&parts.calls), registrations, up).await
-        }
+    let relay =
+        child_spec(
+            components,
+            "relay",
+            |components, up| async move { start_supervisor(relay_plan(&components), up).await },
+        );
+    let follower = cluster_watcher_child(components, registrations.clone());
+    let trunks =
+        child_spec(components, "trunks", |node, up| async move { trunks::spawn(Arc::clone(&node.trunks), up).await });
+    let credit =
+        child_spec(components, "credit", |node, up| async move { credit::spawn(Arc::clone(&node.credit), up).await });
+    let copying = components.cluster.mesh().map(|_| {
+        child_spec(components, "cdr_copies", |components, up| async move {
+            Ok(components.cdr.spawn_copying(components.calls.clone(), up).await?)
+        })
     });
-    let registrations_child = ChildSpec::new("registrations", move |up| {
-        let shared = shared.clone();
-        async move { supervised(registrations::plan(&shared), up).await }
+    let cdrs = child_spec(components, "cdrs", |components, up| async move {
+        Ok(components.cdr.spawn(Some(components.calls.clone()), up).await?)
     });
-    let trunks = child(parts, "trunks", |parts, up| async move { trunks::spawn(Arc::clone(&parts.trunks), up).await });
-    let credit = child(parts, "credit", |parts, up| async move { credit::spawn(Arc::clone(&parts.credit), up).await });
-    let copying =
-        parts.cluster.mesh().map(|_| {
-            child(parts, "cdr_copies", |parts, up| async move {
-                Ok(parts.cdr.spawn_copying(parts.calls.clone(), up).await?)
-            })
-        });
-    let cdrs =
-        child(parts, "cdrs", |parts, up| async move { Ok(parts.cdr.spawn(Some(parts.calls.clone()), up).await?) });
-    let hep = parts.traces.hep().cloned();
+    let hep = components.traces.hep().cloned();
     let hep = hep.map(|queue| ChildSpec::new("hep", move |up| hep::spawn(queue.clone(), up)));
-    let otlp = parts.traces.otlp().cloned().map(|queue| traces(parts, names, queue));
-    let calls = child(parts, "calls", |parts, up| async move { supervised(calls::plan(&parts.calls), up).await });
-    let events = Arc::clone(&inbox.subscriptions);
-    let events = ChildSpec::new("dialog_events", move |up| {
-        let work = Box::pin(Arc::clone(&events).run());
-        async move { Ok::<_, Error>(supervise::tasked(work, up).await?) }
+    let otlp = components.traces.otlp().cloned().map(|queue| trace_exporter_child(components, names, queue));
+    let calls = child_spec(components, "calls", |node, up| async move {
+        start_supervisor(calls::supervision_plan(&node.calls), up).await
     });
+    let table_queue = queue_length_probe(components, |node| node.tables.queued() as u64);
+    let call_queue = queue_length_probe(components, |node| node.calls.directory.queued_message_count());
     let children = [
-        Some(tables.with_workers(&["raft_status"]).with_queue(queue(parts, |parts| parts.tables.queued() as u64))),
+        Some(tables.with_workers(&["raft_status"]).with_queue(table_queue)),
         mesh.map(|mesh| mesh.with_workers(&["link", "query"])),
         Some(follower.with_workers(&["takeover", "checkpoints", "cdr_takeover"])),
         Some(relay.with_workers(&["relay_worker"])),
-        Some(registrations_child.with_workers(&["registration"])),
+        Some(registrations_child(registrations.clone()).with_workers(&["registration"])),
         Some(trunks.with_workers(&["trunk"])),
         Some(credit),
         copying,
         Some(cdrs.with_workers(&["charging"])),
         hep,
         otlp,
-        Some(
-            calls
-                .with_workers(&["call", "lookup", "stream"])
-                .with_queue(queue(parts, |parts| parts.calls.directory.queued())),
-        ),
-        Some(events),
-        Some(transports(parts, inbox)),
+        Some(calls.with_workers(&["call", "lookup", "stream"]).with_queue(call_queue)),
+        Some(dialog_events_child(Arc::clone(&inbox.subscriptions))),
+        Some(transports_child(components, inbox)),
     ];
     SupervisorSpec {
         name: "node",
@@ -105,55 +96,91 @@ pub(super) fn plan(
     }
 }
 
-fn transports(parts: &Arc<Components>, inbox: Arc<SipDispatcher>) -> ChildSpec {
-    child(parts, "transports", move |parts, up| {
-        let inbox = Arc::clone(&inbox);
+fn cluster_watcher_child(components: &Arc<Components>, registrations: Registrations) -> ChildSpec {
+    child_spec(components, "cluster", move |node, up| {
+        let registrations = registrations.clone();
         async move {
-            // Leave early requests unanswered, because a rejected phone only retries after a minute.
-            let until = supervise::now().mono + cluster::STARTUP_LEASE_TIMEOUT;
-            while parts.cluster.is_entering() && supervise::now().mono < until {
-                // A rejected node must finish starting to report why.
-                if tokio::time::timeout(Duration::from_millis(10), parts.cluster.expelled()).await.is_ok() {
-                    break;
-                }
-            }
-            parts.transports.discard_queued();
-            let dispatcher = Arc::clone(&inbox);
-            parts.calls.takeover.recall_invites(move |invite| dispatcher.carried(invite));
-            parts.calls.takeover.end_crashed_calls();
-            let inbox: Arc<dyn IncomingMessageHandler> = inbox;
-            supervised(transport::plan(&parts.transports, &inbox), up).await
+            wait_for_cluster(&node.calls).await?;
+            super::cluster_watcher::spawn(Arc::clone(&node.calls), registrations, up).await
         }
     })
 }
 
-fn queue(parts: &Arc<Components>, length: fn(&Components) -> u64) -> impl Fn() -> u64 + use<> {
-    let parts = Arc::clone(parts);
-    move || length(&parts)
+fn registrations_child(registrations: Registrations) -> ChildSpec {
+    ChildSpec::new("registrations", move |up| {
+        let shared = registrations.clone();
+        async move { start_supervisor(registrations::supervision_plan(&shared), up).await }
+    })
 }
 
-fn child<F, R>(parts: &Arc<Components>, name: &'static str, start: F) -> ChildSpec
+fn dialog_events_child(subscriptions: Arc<crate::subscriptions::Subscriptions>) -> ChildSpec {
+    ChildSpec::new("dialog_events", move |up| {
+        let work = Box::pin(Arc::clone(&subscriptions).run_notifier());
+        async move { Ok::<_, Error>(supervise::tasked(work, up).await?) }
+    })
+}
+
+fn transports_child(components: &Arc<Components>, inbox: Arc<SipDispatcher>) -> ChildSpec {
+    child_spec(components, "transports", move |components, up| {
+        let inbox = Arc::clone(&inbox);
+        async move {
+            // Leave early requests unanswered, because a rejected phone only retries after a minute.
+            let until = supervise::now().mono + cluster::STARTUP_LEASE_TIMEOUT;
+            while components.cluster.rejects_requests_at_startup() && supervise::now().mono < until {
+                // A rejected node must finish starting to report why.
+                if tokio::time::timeout(Duration::from_millis(10), components.cluster.wait_until_expelled())
+                    .await
+                    .is_ok()
+                {
+                    break;
+                }
+            }
+            components.transports.discard_queued();
+            let dispatcher = Arc::clone(&inbox);
+            components
+                .calls
+                .takeover
+                .hold_invites_until_peers_reply(move |invite| dispatcher.dispatch_forwarded_message(invite));
+            components.calls.takeover.end_crashed_calls();
+            let inbox: Arc<dyn IncomingMessageHandler> = inbox;
+            start_supervisor(transport::plan(&components.transports, &inbox), up).await
+        }
+    })
+}
+
+fn queue_length_probe(components: &Arc<Components>, length: fn(&Components) -> u64) -> impl Fn() -> u64 + use<> {
+    let components = Arc::clone(components);
+    move || length(&components)
+}
+
+fn child_spec<F, R>(components: &Arc<Components>, name: &'static str, start: F) -> ChildSpec
 where
     F: Fn(Arc<Components>, ActorCell) -> R + Send + Sync + 'static,
     R: Future<Output = ActorStartResult> + Send + 'static,
 {
-    let parts = Arc::clone(parts);
-    ChildSpec::new(name, move |up| start(Arc::clone(&parts), up))
+    let components = Arc::clone(components);
+    ChildSpec::new(name, move |up| start(Arc::clone(&components), up))
 }
 
-async fn supervised(plan: SupervisorSpec, up: ActorCell) -> ActorStartResult {
+async fn start_supervisor(plan: SupervisorSpec, up: ActorCell) -> ActorStartResult {
     let (actor, _) = Actor::spawn_linked(None, Supervisor, plan, up).await?;
     Ok(actor.get_cell())
 }
 
 /// Builds the supervision tree entry for the actor that exports this node's call traces over OTLP.
-fn traces(parts: &Arc<Components>, (node, site): (String, String), queue: otlp::SpanQueue) -> ChildSpec {
-    child(parts, "otlp", move |parts, up| {
-        let (queue, node, site) = (queue.clone(), node.clone(), site.clone());
+fn trace_exporter_child(
+    components: &Arc<Components>,
+    (node, site): (String, String),
+    queue: otlp::SpanQueue,
+) -> ChildSpec {
+    child_spec(components, "otlp", move |components, up| {
+        let queue = queue.clone();
+        let node = node.clone();
+        let site = site.clone();
         async move {
-            let origin = otlp::SpanOriginNode { node, site, number: parts.cluster.me() };
+            let origin = otlp::SpanOriginNode { node, site, number: components.cluster.own_node_id() };
             let name_of = move |node: NodeId| {
-                let replicated = parts.cluster.replicated();
+                let replicated = components.cluster.replicated_state();
                 replicated.member(node).map_or_else(|| node.to_string(), |member| member.name.to_string())
             };
             Ok(otlp::spawn(queue, origin, Arc::new(name_of), up).await?)
@@ -162,9 +189,9 @@ fn traces(parts: &Arc<Components>, (node, site): (String, String), queue: otlp::
 }
 
 /// The supervision plan for the media relay: one actor per packet worker.
-fn relay_plan(parts: &Arc<Components>) -> SupervisorSpec {
-    let shards = (0..parts.relay.shards()).map(|index| {
-        let relay = parts.relay.clone();
+fn relay_plan(components: &Arc<Components>) -> SupervisorSpec {
+    let shards = (0..components.relay.shards()).map(|index| {
+        let relay = components.relay.clone();
         ChildSpec::new("relay_shard", move |up| {
             let relay = relay.clone();
             async move { Ok::<_, Error>(relay::spawn_shard(&relay, index, up).await?.get_cell()) }

@@ -93,18 +93,18 @@ impl Actor for ClusterWatcher {
             return Err(why.into());
         }
         let calls = &state.calls;
-        calls.cluster.refresh();
-        calls.effects.trunks.follow();
-        calls.replication.follow(calls);
+        calls.cluster.refresh_call_id_shards();
+        calls.effects.trunks.follow_cluster();
+        calls.replication.follow_cluster(calls);
         calls.takeover.follow_cluster();
         if calls.cluster.mesh().is_some() {
-            calls.elsewhere.recover(calls, supervise::now().mono);
+            calls.invite_forwarder.restart_calls_of_failed_nodes(calls, supervise::now().mono);
         }
         // A standalone node also abandons calls.
         calls.effects.records.merge_observations(Arc::clone(calls) as _);
-        state.registrations.follow();
-        state.auth_events.follow(&calls.cluster, &calls.contexts.auth);
-        calls.effects.callbacks.follow(&calls.cluster);
+        state.registrations.follow_shard_changes();
+        state.auth_events.send_new_events(&calls.cluster, &calls.contexts.auth);
+        calls.effects.callbacks.send_list_if_due(&calls.cluster);
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use crate::{counters, random};
 use ::registrar::{Aor, Limits, RegisterResponse, Reject};
 use bytes::Bytes;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use sip::{Message, MessageBuilder, Name};
+use sip::{Message, MessageBuilder, Name, status};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -41,7 +41,7 @@ pub(super) struct AorArguments {
 pub(super) struct AorActorState {
     registrar: Arc<Registrar>,
     aor: Aor,
-    idle: Option<JoinHandle<()>>,
+    idle_timer: Option<JoinHandle<()>>,
 }
 
 impl Actor for AorActor {
@@ -54,8 +54,8 @@ impl Actor for AorActor {
         _: ActorRef<AorMessage>,
         arguments: AorArguments,
     ) -> Result<AorActorState, ActorProcessingErr> {
-        let aor = arguments.registrar.contacts.wake(&arguments.name, supervise::now());
-        Ok(AorActorState { registrar: arguments.registrar, aor, idle: None })
+        let aor = arguments.registrar.contacts.load_bindings(&arguments.name, supervise::now());
+        Ok(AorActorState { registrar: arguments.registrar, aor, idle_timer: None })
     }
 
     async fn handle(
@@ -66,17 +66,17 @@ impl Actor for AorActor {
     ) -> Result<(), ActorProcessingErr> {
         match act {
             AorMessage::Register(registering) => {
-                state.register(&registering).await;
-                state.rest(&myself);
+                state.handle_register(&registering).await;
+                state.restart_idle_timer(&myself);
             }
             AorMessage::Closed(edge, connection) => {
-                state.closed(edge, connection);
-                state.rest(&myself);
+                state.on_connection_closed(edge, connection);
+                state.restart_idle_timer(&myself);
             }
             AorMessage::Unregister(reply) => {
                 // The requester may have timed out.
-                let _ = reply.send(state.unregister().await);
-                state.rest(&myself);
+                let _ = reply.send(state.remove_all_bindings().await);
+                state.restart_idle_timer(&myself);
             }
             AorMessage::Sleep => {
                 // Messages that arrived meanwhile are handled first.
@@ -88,33 +88,38 @@ impl Actor for AorActor {
 }
 
 impl AorActorState {
-    async fn register(&mut self, registering: &QueuedRegister) {
+    async fn handle_register(&mut self, registering: &QueuedRegister) {
         let QueuedRegister { request, flow, .. } = registering;
         let source = flow.remote.ip();
         if self.registrar.contexts.auth.is_blocked(supervise::now().mono, source) {
-            return counters::reject("banned");
+            return counters::count_rejection("banned");
         }
         let response = match reader::authenticate(&self.registrar, request, flow) {
             RegisterAuth::Challenge(value) => {
-                MessageBuilder::response(request, 401, None, &self.tag()).header(Name::WwwAuthenticate, value).finish()
+                MessageBuilder::response(request, status::UNAUTHORIZED, None, &self.random_to_tag())
+                    .header(Name::WwwAuthenticate, value)
+                    .finish()
             }
-            RegisterAuth::Refuse(403, _) if self.registrar.contexts.auth.is_throttled(source) => return,
+            RegisterAuth::Refuse(status::FORBIDDEN, _) if self.registrar.contexts.auth.is_throttled(source) => return,
             RegisterAuth::Refuse(code, reason) => {
-                MessageBuilder::response(request, code, Some(reason), &self.tag()).finish()
+                MessageBuilder::response(request, code, Some(reason), &self.random_to_tag()).finish()
             }
             RegisterAuth::User { name, grant } => {
                 // The AoR's other phones may have registered with the shard's previous owner.
-                distributed::gather(&self.registrar, self.aor.name()).await;
+                distributed::fetch_from_all_nodes(&self.registrar, self.aor.name()).await;
                 let now = supervise::now();
                 // Another node may have written the row since.
-                self.aor = self.registrar.contacts.wake(self.aor.name(), now);
-                let before = distributed::edges(&self.aor);
-                self.aor.retain_grants(&super::grant::valid(&self.registrar.contexts.tables.view(), self.aor.name()));
-                let flow = distributed::absolute(&self.registrar.cluster, *flow);
+                self.aor = self.registrar.contacts.load_bindings(self.aor.name(), now);
+                let before = distributed::edge_nodes(&self.aor);
+                self.aor.retain_grants(&super::grant::valid_credential_hashes(
+                    &self.registrar.contexts.tables.view(),
+                    self.aor.name(),
+                ));
+                let flow = distributed::with_edge_node(&self.registrar.cluster, *flow);
                 let mut services = Vec::new();
                 let outcome = reader::with_register(request, flow, (&name, grant), |register| {
                     let shorten_permille = (random::seed() % (REGISTER_EXPIRY_JITTER_PERMILLE + 1)) as u16;
-                    services = push::services(&self.registrar, self.aor.name(), request)?;
+                    services = push::services_to_confirm(&self.registrar, self.aor.name(), request)?;
                     let max_expires = if services.is_empty() {
                         Limits::default().max_expires
                     } else {
@@ -122,83 +127,103 @@ impl AorActorState {
                     };
                     self.aor.register(now, register, &Limits { shorten_permille, max_expires, ..Limits::default() })
                 });
-                let turn = distributed::turn(&self.registrar.cluster, self.aor.name());
-                let stored = self.registrar.contacts.store(&self.aor, turn, now);
+                let turn = distributed::write_epoch(&self.registrar.cluster, self.aor.name());
+                let stored = self.registrar.contacts.store_bindings(&self.aor, turn, now);
                 match (outcome, stored) {
                     (Ok(accepted), Ok(())) => {
                         distributed::notify_edges(&self.registrar, &self.aor, &before);
                         tokio::join!(
-                            distributed::protect(&self.registrar, self.aor.name()),
-                            self.registrar.contacts.written()
+                            distributed::replicate_to_standby(&self.registrar, self.aor.name()),
+                            self.registrar.contacts.wait_until_written()
                         );
-                        self.accept(request, &accepted, &services)
+                        self.build_200(request, &accepted, &services)
                     }
-                    (Ok(_), Err(_)) => {
-                        MessageBuilder::response(request, 503, Some("Too many registrations"), &self.tag()).finish()
-                    }
-                    (Err(reject), _) => self.refuse(request, reject),
+                    (Ok(_), Err(_)) => MessageBuilder::response(
+                        request,
+                        status::SERVICE_UNAVAILABLE,
+                        Some("Too many registrations"),
+                        &self.random_to_tag(),
+                    )
+                    .finish(),
+                    (Err(reject), _) => self.build_rejection(request, reject),
                 }
             }
         };
-        let is_accepted = counters::status(&response) == Some(200);
-        self.registrar.outlet.send_back(response, request, flow);
+        let is_accepted = counters::status_code(&response) == Some(status::OK);
+        self.registrar.sip_sender.send_response(response, request, flow);
         if is_accepted && self.aor.name().ends_with("@user.invalid") {
             let user = ::registrar::owner_of(self.aor.name());
-            self.registrar.updates.check(&self.registrar.contexts.tables, user, super::MwiRecipients::At(flow.remote));
+            self.registrar.updates.add_user_if_pending(
+                &self.registrar.contexts.tables,
+                user,
+                super::MwiRecipients::At(flow.remote),
+            );
         }
     }
 
-    fn closed(&mut self, edge: placement::NodeId, connection: u64) {
-        let (registrar, now) = (&self.registrar, supervise::now());
-        self.aor = registrar.contacts.wake(self.aor.name(), now);
-        let before = distributed::edges(&self.aor);
+    fn on_connection_closed(&mut self, edge: placement::NodeId, connection: u64) {
+        let registrar = &self.registrar;
+        let now = supervise::now();
+        self.aor = registrar.contacts.load_bindings(self.aor.name(), now);
+        let before = distributed::edge_nodes(&self.aor);
         if self.aor.handle_closed(edge, connection) {
             // Storing fails only for a new row.
-            let _ = registrar.contacts.store(&self.aor, distributed::turn(&registrar.cluster, self.aor.name()), now);
-            registrar.contacts.lacks_copy(self.aor.name());
+            let _ = registrar.contacts.store_bindings(
+                &self.aor,
+                distributed::write_epoch(&registrar.cluster, self.aor.name()),
+                now,
+            );
+            registrar.contacts.note_missing_standby_copy(self.aor.name());
             distributed::notify_edges(registrar, &self.aor, &before);
         }
     }
 
-    async fn unregister(&mut self) -> bool {
+    async fn remove_all_bindings(&mut self) -> bool {
         let registrar = &self.registrar;
-        distributed::gather(registrar, self.aor.name()).await;
+        distributed::fetch_from_all_nodes(registrar, self.aor.name()).await;
         let now = supervise::now();
-        self.aor = registrar.contacts.wake(self.aor.name(), now);
+        self.aor = registrar.contacts.load_bindings(self.aor.name(), now);
         if self.aor.contacts(now.mono).is_empty() {
             return false;
         }
-        let before = distributed::edges(&self.aor);
+        let before = distributed::edge_nodes(&self.aor);
         self.aor.revoke();
         // Storing an empty AoR cannot fail.
-        let _ = registrar.contacts.store(&self.aor, distributed::turn(&registrar.cluster, self.aor.name()), now);
+        let _ = registrar.contacts.store_bindings(
+            &self.aor,
+            distributed::write_epoch(&registrar.cluster, self.aor.name()),
+            now,
+        );
         distributed::notify_edges(registrar, &self.aor, &before);
-        tokio::join!(distributed::protect(registrar, self.aor.name()), registrar.contacts.written());
+        tokio::join!(
+            distributed::replicate_to_standby(registrar, self.aor.name()),
+            registrar.contacts.wait_until_written()
+        );
         true
     }
 
     /// Restarts the [`AOR_ACTOR_IDLE_TIMEOUT`] timer, after which the actor stops.
-    fn rest(&mut self, myself: &ActorRef<AorMessage>) {
-        if let Some(idle) = self.idle.take() {
+    fn restart_idle_timer(&mut self, myself: &ActorRef<AorMessage>) {
+        if let Some(idle) = self.idle_timer.take() {
             idle.abort();
         }
         let myself = myself.clone();
-        self.idle = Some(supervise::spawn(async move {
+        self.idle_timer = Some(supervise::spawn(async move {
             tokio::time::sleep(AOR_ACTOR_IDLE_TIMEOUT).await;
             let _ = myself.cast(AorMessage::Sleep);
         }));
     }
 
-    fn refuse(&self, request: &Message, reject: Reject) -> Bytes {
-        let mut builder = MessageBuilder::response(request, reject.code, Some(reject.reason), &self.tag());
+    fn build_rejection(&self, request: &Message, reject: Reject) -> Bytes {
+        let mut builder = MessageBuilder::response(request, reject.code, Some(reject.reason), &self.random_to_tag());
         if let Some(seconds) = reject.min_expires {
             builder.add(Name::MinExpires, seconds);
         }
         builder.finish()
     }
 
-    fn accept(&self, request: &Message, accepted: &RegisterResponse, push_services: &[schema::Name]) -> Bytes {
-        let mut builder = MessageBuilder::response(request, 200, None, &self.tag());
+    fn build_200(&self, request: &Message, accepted: &RegisterResponse, push_services: &[schema::Name]) -> Bytes {
+        let mut builder = MessageBuilder::response(request, status::OK, None, &self.random_to_tag());
         builder.copy_ref(request, &[Name::Path]);
         if reader::uses_outbound(request) {
             builder.add(Name::Require, "outbound");
@@ -225,7 +250,7 @@ impl AorActorState {
         builder.finish()
     }
 
-    fn tag(&self) -> String {
+    fn random_to_tag(&self) -> String {
         format!("s{:x}", random::seed())
     }
 }

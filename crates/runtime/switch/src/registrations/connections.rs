@@ -14,7 +14,7 @@ const MAX_AORS_PER_CONNECTION: usize = 16;
 pub(super) struct AorsByConnection(Mutex<FxHashMap<u64, SmallVec<[Arc<str>; 1]>>>);
 
 impl AorsByConnection {
-    pub(super) fn add(&self, connection: u64, aor: &Arc<str>) {
+    pub(super) fn add_aor(&self, connection: u64, aor: &Arc<str>) {
         let mut connections = self.0.lock();
         let aors = connections.entry(connection).or_default();
         if aors.len() < MAX_AORS_PER_CONNECTION && !aors.contains(aor) {

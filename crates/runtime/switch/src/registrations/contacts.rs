@@ -38,10 +38,10 @@ pub struct RegisteredContacts {
     shards: Arc<Vec<Mutex<Registrar>>>,
     /// For each cluster shard, the epoch (ownership period) in which this node finished fetching the shard's
     /// registrations from all other nodes.
-    whole: Arc<Vec<AtomicU32>>,
+    fetched_epochs: Arc<Vec<AtomicU32>>,
     /// The AoRs whose latest state must still be sent to other nodes, each with a counter that increases on every
     /// change.
-    lacking: Arc<Mutex<BTreeMap<PendingAorReplication, u64>>>,
+    missing_replicas: Arc<Mutex<BTreeMap<PendingAorReplication, u64>>>,
     /// Persistent storage; `None` in simulations.
     disk: Option<Arc<RegistrationDiskStore>>,
     /// Where added and lost bindings are reported.
@@ -58,13 +58,13 @@ pub(super) struct AorWriteEpoch {
 
 impl Default for RegisteredContacts {
     fn default() -> Self {
-        let now = steady(supervise::now());
+        let now = steady_time(supervise::now());
         let shards = (0..placement::SHARD_COUNT).map(|_| Mutex::new(Registrar::new(now, MAX_AORS_PER_SHARD))).collect();
         let whole = (0..placement::SHARD_COUNT).map(|_| AtomicU32::new(0)).collect();
         Self {
             shards: Arc::new(shards),
-            whole: Arc::new(whole),
-            lacking: Arc::default(),
+            fetched_epochs: Arc::new(whole),
+            missing_replicas: Arc::default(),
             disk: None,
             feed: Arc::default(),
         }
@@ -101,7 +101,7 @@ pub struct ListedBinding {
 
 /// The clock for stored registrations. Its wall time follows the monotonic clock, so a jump of the real clock neither
 /// ends nor extends a registration.
-fn steady(now: Now) -> Now {
+fn steady_time(now: Now) -> Now {
     Now { wall: Wall(now.mono.as_micros() / 1000), ..now }
 }
 
@@ -113,45 +113,46 @@ impl RegisteredContacts {
     pub(crate) fn open(folder: &Path) -> Result<Self, Error> {
         let disk = Arc::new(RegistrationDiskStore::open(folder)?);
         let contacts = Self { disk: Some(Arc::clone(&disk)), ..Self::default() };
-        disk.load(&contacts);
+        disk.load_registrations(&contacts);
         Ok(contacts)
     }
 
     /// The persistent storage, if any.
-    pub(super) const fn disk(&self) -> Option<&Arc<RegistrationDiskStore>> {
+    pub(super) const fn disk_store(&self) -> Option<&Arc<RegistrationDiskStore>> {
         self.disk.as_ref()
     }
 
-    fn note(&self, name: &Arc<str>) {
+    fn mark_changed(&self, name: &Arc<str>) {
         if let Some(disk) = &self.disk {
-            disk.note(name);
+            disk.mark_changed(name);
         }
     }
 
     /// Waits until all changes so far would survive a process crash.
-    pub(crate) async fn written(&self) {
+    pub(crate) async fn wait_until_written(&self) {
         if let Some(disk) = &self.disk {
-            disk.written().await;
+            disk.wait_until_written().await;
         }
     }
 
     /// Restores an AoR's bindings from disk after a restart, and returns whether any remain. `passed` is the time since
     /// they were written, in milliseconds, and `edge` is the ID that this node had then.
-    pub(super) fn bring_back(&self, copies: &AorReplicas, passed: u64, edge: NodeId, now: Now) -> bool {
-        let (here, sent) = (steady(now), Now { wall: Wall(copies.at.0.saturating_add(passed)), ..now });
+    pub(super) fn restore_from_disk(&self, copies: &AorReplicas, passed: u64, edge: NodeId, now: Now) -> bool {
+        let calls = steady_time(now);
+        let sent = Now { wall: Wall(copies.at.0.saturating_add(passed)), ..now };
         copies.iter().any(|(name, row, stamp)| {
             let name = Arc::<str>::from(name);
             let Some(Ok(mut aor)) = row.map(|row| Aor::wake(Arc::clone(&name), row, sent)) else { return false };
             aor.handle_timeout(now);
             aor.handle_restart(edge);
-            let row = aor.checkpoint(here);
-            row.is_some() && self.rows(&name).lock().write(here, &name, row, stamp).is_ok()
+            let row = aor.checkpoint(calls);
+            row.is_some() && self.shard_store(&name).lock().write(calls, &name, row, stamp).is_ok()
         })
     }
 
     /// The bindings that are `wanted`, with their AoRs, of the shards due in round `round` out of `rounds`. Only every
     /// `of`-th shard is searched, starting at index `share`, and only if `acts` returns `true` for it.
-    pub(super) fn in_round(
+    pub(super) fn bindings_due_in_round(
         &self,
         (share, of): (usize, usize),
         (round, rounds): (usize, usize),
@@ -163,7 +164,7 @@ impl RegisteredContacts {
         let mut found = Vec::new();
         for (rows, _) in shards.filter(|(_, shard)| acts(*shard)) {
             let rows = rows.lock();
-            let aors = rows.rows().filter_map(|(name, row)| Aor::wake(Arc::clone(name), row, steady(now)).ok());
+            let aors = rows.rows().filter_map(|(name, row)| Aor::wake(Arc::clone(name), row, steady_time(now)).ok());
             for aor in aors {
                 let bindings = aor.contacts(now.mono).into_iter().filter(|binding| wanted(binding));
                 found.extend(bindings.map(|binding| (Arc::clone(aor.name()), binding.clone())));
@@ -172,24 +173,24 @@ impl RegisteredContacts {
         found
     }
 
-    fn rows(&self, aor: &str) -> &Mutex<Registrar> {
+    fn shard_store(&self, aor: &str) -> &Mutex<Registrar> {
         &self.shards[usize::from(shard_of(aor))]
     }
 
     /// Where calls to `aor` go, preferred contacts first; empty if nothing is registered here.
     #[must_use]
-    pub fn hops(&self, aor: &str, now: Now) -> NextHops {
-        self.find(aor, now).map_or_else(NextHops::new, |aor| hops_of(&aor, now, |_| true))
+    pub fn next_hops(&self, aor: &str, now: Now) -> NextHops {
+        self.find_bindings(aor, now).map_or_else(NextHops::new, |aor| hops_of(&aor, now, |_| true))
     }
 
     /// The bindings that this node stores for an address of record, if any.
-    pub(super) fn find(&self, aor: &str, now: Now) -> Option<Aor> {
-        self.rows(aor).lock().peek(steady(now), aor)
+    pub(super) fn find_bindings(&self, aor: &str, now: Now) -> Option<Aor> {
+        self.shard_store(aor).lock().peek(steady_time(now), aor)
     }
 
     /// The AoRs whose bindings were made with a credential that is no longer valid, according to `holds`. Only every
     /// `of`-th shard is searched, starting at index `share`.
-    pub(super) fn revoked(&self, share: usize, of: usize, holds: impl Fn(&str, u32) -> bool) -> Vec<Arc<str>> {
+    pub(super) fn list_revoked(&self, share: usize, of: usize, holds: impl Fn(&str, u32) -> bool) -> Vec<Arc<str>> {
         let shards = self.shards.iter().skip(share).step_by(of);
         let of_shard = |rows: &Mutex<Registrar>| {
             let rows = rows.lock();
@@ -200,30 +201,30 @@ impl RegisteredContacts {
     }
 
     /// All AoRs stored on this node.
-    pub(super) fn names(&self) -> Vec<Arc<str>> {
+    pub(super) fn list_names(&self) -> Vec<Arc<str>> {
         let of_shard =
             |rows: &Mutex<Registrar>| rows.lock().rows().map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>();
         self.shards.iter().flat_map(of_shard).collect()
     }
 
     /// Records that a shard's registrations have been fetched from all other nodes in this epoch.
-    pub(super) fn set_whole(&self, shard: u16, epoch: u32) {
-        self.whole[usize::from(shard)].store(epoch, Ordering::Relaxed);
+    pub(super) fn mark_shard_fetched(&self, shard: u16, epoch: u32) {
+        self.fetched_epochs[usize::from(shard)].store(epoch, Ordering::Relaxed);
     }
 
     /// Whether this node has fetched a shard's registrations from all other nodes in this epoch (ownership period).
-    pub(super) fn is_whole(&self, shard: u16, epoch: u32) -> bool {
-        self.whole[usize::from(shard)].load(Ordering::Relaxed) == epoch
+    pub(super) fn is_shard_fetched(&self, shard: u16, epoch: u32) -> bool {
+        self.fetched_epochs[usize::from(shard)].load(Ordering::Relaxed) == epoch
     }
 
     /// Queues an AoR for replication to its shard's standby or owner, as soon as that node is reachable.
-    pub(super) fn lacks_copy(&self, aor: &str) {
-        self.lacks((None, aor.into()));
+    pub(super) fn note_missing_standby_copy(&self, aor: &str) {
+        self.note_missing_replica((None, aor.into()));
     }
 
     /// Records that another node lacks an AoR's latest state.
-    pub(super) fn lacks(&self, lack: PendingAorReplication) {
-        let mut lacking = self.lacking.lock();
+    pub(super) fn note_missing_replica(&self, lack: PendingAorReplication) {
+        let mut lacking = self.missing_replicas.lock();
         let is_full = lacking.len() >= if lack.0.is_none() { MAX_UNREPLICATED_AORS } else { MAX_UNREPLICATED_AORS / 2 };
         match lacking.entry(lack) {
             Entry::Occupied(mut known) => *known.get_mut() += 1,
@@ -235,27 +236,29 @@ impl RegisteredContacts {
     }
 
     /// The AoRs whose latest state must still be sent to other nodes, each with its change counter.
-    pub(super) fn lacking(&self) -> BTreeMap<PendingAorReplication, u64> {
-        self.lacking.lock().clone()
+    pub(super) fn missing_replicas(&self) -> BTreeMap<PendingAorReplication, u64> {
+        self.missing_replicas.lock().clone()
     }
 
     /// Removes a pending replication update that was delivered or is unnecessary. It stays if the AoR has changed since
     /// its change counter was `number`.
-    pub(super) fn lacks_nothing(&self, lack: &PendingAorReplication, number: u64) {
-        let mut lacking = self.lacking.lock();
+    pub(super) fn clear_missing_replica(&self, lack: &PendingAorReplication, number: u64) {
+        let mut lacking = self.missing_replicas.lock();
         if lacking.get(lack) == Some(&number) {
             lacking.remove(lack);
         }
     }
 
     /// Loads the bindings of `aor` into a state machine.
-    pub(super) fn wake(&self, aor: &Arc<str>, now: Now) -> Aor {
-        self.rows(aor).lock().peek(steady(now), aor).unwrap_or_else(|| Aor::new(Arc::clone(aor)))
+    pub(super) fn load_bindings(&self, aor: &Arc<str>, now: Now) -> Aor {
+        self.shard_store(aor).lock().peek(steady_time(now), aor).unwrap_or_else(|| Aor::new(Arc::clone(aor)))
     }
 
     /// Stores the current bindings of an AoR's state machine.
-    pub(super) fn store(&self, aor: &Aor, turn: AorWriteEpoch, now: Now) -> Result<(), ::registrar::Error> {
-        let (at, now, mut rows) = (now.wall, steady(now), self.rows(aor.name()).lock());
+    pub(super) fn store_bindings(&self, aor: &Aor, turn: AorWriteEpoch, now: Now) -> Result<(), ::registrar::Error> {
+        let at = now.wall;
+        let now = steady_time(now);
+        let mut rows = self.shard_store(aor.name()).lock();
         let row = aor.checkpoint(now);
         if row.is_none() && !rows.contains(aor.name()) {
             return Ok(());
@@ -263,29 +266,31 @@ impl RegisteredContacts {
         let stamp = rows.stamp(aor.name()).next(turn.epoch, turn.incarnation);
         rows.write(now, aor.name(), row, stamp)?;
         drop(rows);
-        self.note(aor.name());
+        self.mark_changed(aor.name());
         let report =
             |change: &_| EventReport::Binding { aor: Arc::clone(aor.name()), change: Clone::clone(change), at };
-        self.feed.report(|| aor.effects().map(report));
+        self.feed.queue_reports(|| aor.effects().map(report));
         Ok(())
     }
 
     /// Drops expired bindings in every `of`-th shard from index `share`. Standbys drop them too, so an expiry is
     /// reported to the event log only for shards for which `acts` is true.
-    pub(super) fn expire(&self, share: usize, of: usize, now: Now, acts: impl Fn(u16) -> bool) {
+    pub(super) fn drop_expired(&self, share: usize, of: usize, now: Now, acts: impl Fn(u16) -> bool) {
         for rows in self.shards.iter().skip(share).step_by(of) {
             let mut rows = rows.lock();
-            rows.handle_timeout(steady(now));
+            rows.handle_timeout(steady_time(now));
             while let Some((aor, change)) = rows.poll_effect() {
-                self.note(&aor);
-                self.feed.report(|| acts(shard_of(&aor)).then_some(EventReport::Binding { aor, change, at: now.wall }));
+                self.mark_changed(&aor);
+                self.feed.queue_reports(|| {
+                    acts(shard_of(&aor)).then_some(EventReport::Binding { aor, change, at: now.wall })
+                });
             }
         }
     }
 
     /// The AoRs with a binding that expires `within` this time, in every `of`-th shard from index `share`.
-    pub(super) fn expiring(&self, share: usize, of: usize, now: Now, within: Duration) -> Vec<Arc<str>> {
-        let limit = steady(now.after(within)).wall;
+    pub(super) fn list_expiring(&self, share: usize, of: usize, now: Now, within: Duration) -> Vec<Arc<str>> {
+        let limit = steady_time(now.after(within)).wall;
         let mut names = Vec::new();
         for rows in self.shards.iter().skip(share).step_by(of) {
             names.extend(rows.lock().rows().filter(|(_, row)| row.expires <= limit).map(|(name, _)| Arc::clone(name)));
@@ -302,8 +307,8 @@ impl RegisteredContacts {
         now: Now,
         until: impl Fn(&Binding) -> Option<Instant>,
     ) -> bool {
-        let now = steady(now);
-        let mut rows = self.rows(name).lock();
+        let now = steady_time(now);
+        let mut rows = self.shard_store(name).lock();
         let Some(mut aor) = rows.peek(now, name) else { return false };
         if !aor.extend_bindings(until) {
             return false;
@@ -313,16 +318,16 @@ impl RegisteredContacts {
         // Cannot be full: the row is already stored.
         let _ = rows.write(now, name, aor.checkpoint(now), stamp);
         drop(rows);
-        self.note(name);
+        self.mark_changed(name);
         true
     }
 
     /// The state of these AoRs, for sending to another node.
-    pub(super) fn copies<'a>(&self, aors: impl IntoIterator<Item = &'a str>, now: Now) -> AorReplicas {
-        let now = steady(now);
+    pub(super) fn export_replicas<'a>(&self, aors: impl IntoIterator<Item = &'a str>, now: Now) -> AorReplicas {
+        let now = steady_time(now);
         let mut copies = AorReplicas { at: now.wall, ..AorReplicas::default() };
         for aor in aors {
-            let rows = self.rows(aor).lock();
+            let rows = self.shard_store(aor).lock();
             copies.push(aor, rows.peek(now, aor).and_then(|aor| aor.checkpoint(now)), rows.stamp(aor));
         }
         copies
@@ -330,10 +335,11 @@ impl RegisteredContacts {
 
     /// Merges registration rows from another node where they are newer than ours. Returns the shards that changed. A
     /// row that fails does not block the others.
-    pub(super) fn adopt(&self, copies: &AorReplicas, now: Now) -> Result<BTreeSet<u16>, ::registrar::Error> {
-        let (mut news, mut all) = (BTreeSet::new(), Ok(()));
+    pub(super) fn merge_replicas(&self, copies: &AorReplicas, now: Now) -> Result<BTreeSet<u16>, ::registrar::Error> {
+        let mut news = BTreeSet::new();
+        let mut all = Ok(());
         for (name, row, stamp) in copies.iter() {
-            match self.adopt_one(name, row, stamp, copies.at, now) {
+            match self.merge_row(name, row, stamp, copies.at, now) {
                 Ok(true) => {
                     news.insert(shard_of(name));
                 }
@@ -345,7 +351,7 @@ impl RegisteredContacts {
     }
 
     /// Merges one AoR's row from another node, and returns whether it was newer than the local row.
-    fn adopt_one(
+    fn merge_row(
         &self,
         name: &str,
         row: Option<&Row>,
@@ -353,37 +359,38 @@ impl RegisteredContacts {
         sent: Wall,
         now: Now,
     ) -> Result<bool, ::registrar::Error> {
-        let (here, aor) = (steady(now), Arc::<str>::from(name));
+        let calls = steady_time(now);
+        let aor = Arc::<str>::from(name);
         // A row's times are on the sender's clock, so count the remaining time from now.
         let woken = row.map(|row| Aor::wake(Arc::clone(&aor), row, Now { wall: sent, ..now })).transpose()?;
-        let mut rows = self.rows(name).lock();
+        let mut rows = self.shard_store(name).lock();
         let before = rows.stamp(name);
         let is_news = stamp > before || stamp == LEGACY_AOR_VERSION_STAMP && before == LEGACY_AOR_VERSION_STAMP;
         if is_news {
-            rows.write(here, &aor, woken.and_then(|aor| aor.checkpoint(here)), stamp)?;
+            rows.write(calls, &aor, woken.and_then(|aor| aor.checkpoint(calls)), stamp)?;
         } else if stamp < before
             && let Some(theirs) = woken
-            && let Some(mut ours) = rows.peek(here, name)
+            && let Some(mut ours) = rows.peek(calls, name)
             && ours.adopt_refreshes(&theirs)
         {
             // An isolated node that had no copy gives its row a lower version, although the REGISTER was later.
-            rows.write(here, &aor, ours.checkpoint(here), before.next(0, 0))?;
+            rows.write(calls, &aor, ours.checkpoint(calls), before.next(0, 0))?;
         } else {
             return Ok(false);
         }
         drop(rows);
-        self.note(&aor);
+        self.mark_changed(&aor);
         Ok(true)
     }
 
     /// The next page of this node's registrations in these cluster shards, ordered by shard and name.
-    pub(super) fn page(&self, shards: &[u16], after: Option<&str>, now: Now) -> AorReplicas {
-        let mut page = AorReplicas { at: steady(now).wall, ..AorReplicas::default() };
+    pub(super) fn export_page(&self, shards: &[u16], after: Option<&str>, now: Now) -> AorReplicas {
+        let mut page = AorReplicas { at: steady_time(now).wall, ..AorReplicas::default() };
         let first = after.map(shard_of);
         let asked: BTreeSet<u16> = shards.iter().map(|shard| shard % placement::SHARD_COUNT).collect();
         let mut bytes = 0;
         for shard in asked.range(first.unwrap_or(0)..) {
-            let after = after.filter(|_| first == Some(*shard));
+            let after = if first == Some(*shard) { after } else { None };
             let rows = self.shards[usize::from(*shard)].lock();
             let mut found: Vec<_> =
                 rows.writings().filter(|(name, ..)| after.is_none_or(|after| &***name > after)).collect();
@@ -401,8 +408,8 @@ impl RegisteredContacts {
     }
 
     /// Drops a cluster shard's registrations, except for AoRs with phones registered through this node.
-    pub(super) fn forget(&self, shard: u16, me: NodeId) {
-        let now = steady(supervise::now());
+    pub(super) fn drop_shard(&self, shard: u16, me: NodeId) {
+        let now = steady_time(supervise::now());
         let mut rows = self.shards[usize::from(shard)].lock();
         let is_kept = |name: &str, row: Option<&Row>| row.is_some_and(|row| is_over(me, name, row, now));
         let gone: BTreeSet<Arc<str>> =
@@ -416,13 +423,14 @@ impl RegisteredContacts {
             let _ = rows.write(now, name, row.cloned(), stamp);
         }
         drop(rows);
-        gone.iter().for_each(|name| self.note(name));
+        gone.iter().for_each(|name| self.mark_changed(name));
     }
 
     /// Updates the metrics. Each AoR is counted once by its shard's owner and once by its standby. Leftover rows of
     /// shards that have moved are not counted.
-    pub(super) fn publish(&self, cluster: &placement::Cluster, me: NodeId) {
-        let (mut owned, mut backed_up) = (0, 0);
+    pub(super) fn publish_metrics(&self, cluster: &placement::Cluster, me: NodeId) {
+        let mut owned = 0;
+        let mut backed_up = 0;
         for (shard, rows) in cluster.shards().iter().zip(self.shards.iter()) {
             if shard.owner.is_none_or(|owner| owner == me) {
                 owned += rows.lock().len();
@@ -434,14 +442,14 @@ impl RegisteredContacts {
         let set = |gauge: metrics::Gauge, count: usize| gauge.set(count as f64);
         set(metrics::gauge!("tandem_registrations"), owned);
         set(metrics::gauge!("tandem_registrations_backed_up"), backed_up);
-        let lacking = self.lacking.lock().keys().filter(|(edge, _)| edge.is_none()).count();
+        let lacking = self.missing_replicas.lock().keys().filter(|(edge, _)| edge.is_none()).count();
         set(metrics::gauge!("tandem_registrations_lacking"), lacking);
     }
 
     /// The number of AoRs with a binding, including those held as standby.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.count(|_| true)
+        self.count_aors(|_| true)
     }
 
     /// Whether nothing is registered.
@@ -452,7 +460,7 @@ impl RegisteredContacts {
 
     /// The number of AoRs in the selected cluster shards.
     #[must_use]
-    pub fn count(&self, shows: impl Fn(u16) -> bool) -> usize {
+    pub fn count_aors(&self, shows: impl Fn(u16) -> bool) -> usize {
         (0..placement::SHARD_COUNT)
             .filter(|shard| shows(*shard))
             .map(|shard| self.shards[usize::from(shard)].lock().len())
@@ -460,7 +468,7 @@ impl RegisteredContacts {
     }
 
     /// Calls `visit` with each AoR in the selected cluster shards.
-    pub fn each_name(&self, shows: impl Fn(u16) -> bool, mut visit: impl FnMut(&str)) {
+    pub fn for_each_name(&self, shows: impl Fn(u16) -> bool, mut visit: impl FnMut(&str)) {
         for shard in (0..placement::SHARD_COUNT).filter(|shard| shows(*shard)) {
             self.shards[usize::from(shard)].lock().rows().for_each(|(name, _)| visit(name));
         }
@@ -469,11 +477,17 @@ impl RegisteredContacts {
     /// The first `limit` AoRs after `after`, by name, in the selected cluster shards. A full page means that more may
     /// follow. Scans every row of those shards.
     #[must_use]
-    pub fn list(&self, after: Option<&str>, limit: usize, now: Now, shows: impl Fn(u16) -> bool) -> Vec<ListedAor> {
+    pub fn list_aors(
+        &self,
+        after: Option<&str>,
+        limit: usize,
+        now: Now,
+        shows: impl Fn(u16) -> bool,
+    ) -> Vec<ListedAor> {
         self.list_matching(after, limit, now, shows, |_| true)
     }
 
-    /// Lists one page of AoRs like [`RegisteredContacts::list`], but only those for which `matches` is true.
+    /// Lists one page of AoRs like [`RegisteredContacts::list_aors`], but only those for which `matches` is true.
     #[must_use]
     pub fn list_matching(
         &self,
@@ -498,13 +512,13 @@ impl RegisteredContacts {
                 }
             }
         }
-        first.into_sorted_vec().into_iter().map(|aor| self.address(aor, now)).collect()
+        first.into_sorted_vec().into_iter().map(|aor| self.describe_aor(aor, now)).collect()
     }
 
-    fn address(&self, aor: Arc<str>, now: Now) -> ListedAor {
-        let found = self.rows(&aor).lock().peek(steady(now), &aor);
+    fn describe_aor(&self, aor: Arc<str>, now: Now) -> ListedAor {
+        let found = self.shard_store(&aor).lock().peek(steady_time(now), &aor);
         let contacts = found.as_ref().map_or_else(Vec::new, |found| found.contacts(now.mono));
-        let bindings = contacts.into_iter().map(|one| listed(&aor, one, now)).collect();
+        let bindings = contacts.into_iter().map(|one| describe_binding(&aor, one, now)).collect();
         ListedAor { aor, bindings }
     }
 }
@@ -524,10 +538,10 @@ pub(super) fn is_over(me: NodeId, name: &str, row: &Row, now: Now) -> bool {
 
 /// The next hops for a call to an AoR: one binding per device, preferring those whose flow passes `is_usable`.
 pub(super) fn hops_of(aor: &Aor, now: Now, is_usable: impl Fn(&sip::Flow) -> bool) -> NextHops {
-    aor.targets(now.mono, is_usable).into_iter().filter_map(hop).collect()
+    aor.targets(now.mono, is_usable).into_iter().filter_map(hop_for_binding).collect()
 }
 
-fn listed(aor: &str, binding: &Binding, now: Now) -> ListedBinding {
+fn describe_binding(aor: &str, binding: &Binding, now: Now) -> ListedBinding {
     ListedBinding {
         name: ::registrar::owner_of(aor).to_owned(),
         contact: sip::push::without_token(&binding.contact).into_owned(),
@@ -542,7 +556,7 @@ fn listed(aor: &str, binding: &Binding, now: Now) -> ListedBinding {
 /// Builds the next hop for calling a binding, on the flow of its REGISTER so that it passes the phone's NAT or uses its
 /// connection. A PBX that registered all its numbers with one Contact (RFC 6140 §7.1) is addressed by the called
 /// number.
-pub(super) fn hop(binding: &Binding) -> Option<NextHop> {
+pub(super) fn hop_for_binding(binding: &Binding) -> Option<NextHop> {
     let uri = Uri::parse(&binding.contact)?;
     let holds_numbers = uri.user.is_none() && uri.params.has("bnc");
     let host = uri.port.map_or_else(|| uri.host.to_owned(), |port| format!("{}:{port}", uri.host));

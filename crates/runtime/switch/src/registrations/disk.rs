@@ -40,13 +40,13 @@ pub(super) struct RegistrationDiskStore {
     folder: PathBuf,
     /// The database; `None` after a failure, until it is reopened.
     db: Mutex<Option<Database>>,
-    noted: Mutex<DirtyAors>,
+    dirty: Mutex<DirtyAors>,
     wake: Notify,
     /// The sequence number of the last registration change that has been written to disk.
     written: watch::Sender<u64>,
     /// Since when there has been unsynced data.
     unsynced: Mutex<Option<Instant>>,
-    fails: AtomicBool,
+    is_failing: AtomicBool,
 }
 
 #[derive(Default)]
@@ -73,27 +73,30 @@ impl RegistrationDiskStore {
     /// # Errors
     /// [`Error::DataDir`] if it cannot be opened and no new one can be created.
     pub(super) fn open(folder: &Path) -> Result<Self, Error> {
-        let (folder, db) = (folder.to_owned(), Mutex::new(Some(Self::open_db(folder)?)));
-        let (noted, wake, written) = (Mutex::default(), Notify::new(), watch::Sender::new(0));
-        Ok(Self { folder, db, noted, wake, written, unsynced: Mutex::default(), fails: AtomicBool::new(false) })
+        let db = Mutex::new(Some(Self::open_db(folder)?));
+        let folder = folder.to_owned();
+        let dirty = Mutex::default();
+        let wake = Notify::new();
+        let written = watch::Sender::new(0);
+        Ok(Self { folder, db, dirty, wake, written, unsynced: Mutex::default(), is_failing: AtomicBool::new(false) })
     }
 
     fn open_db(folder: &Path) -> Result<Database, Error> {
         let failed = |source| Error::DataDir { path: folder.to_owned(), source };
-        match db(folder) {
+        match open_database(folder) {
             Ok(db) => Ok(db),
             Err(error) if error.is_environmental() => Err(failed(io::Error::other(error))),
             Err(error) => {
                 let aside = kv_store::set_aside(folder).map_err(failed)?;
                 tracing::error!(%error, aside = %aside.display(), "registrar: the stored registrations are unreadable and were set aside");
-                db(folder).map_err(|error| failed(io::Error::other(error)))
+                open_database(folder).map_err(|error| failed(io::Error::other(error)))
             }
         }
     }
 
     /// Reopens the database after a failure and marks all stored and current AoRs for rewriting. Returns whether that
     /// succeeded.
-    fn renew(&self, contacts: &RegisteredContacts) -> bool {
+    fn reopen_after_failure(&self, contacts: &RegisteredContacts) -> bool {
         let mut db = self.db.lock();
         // Release its directory lock first.
         *db = None;
@@ -101,10 +104,10 @@ impl RegistrationDiskStore {
             Ok(opened) => opened,
             Err(error) => return self.log_result(Err(error)),
         };
-        let keys = entries(&opened).map_while(Result::ok).filter_map(|(key, _)| String::from_utf8(key).ok());
+        let keys = scan_entries(&opened).map_while(Result::ok).filter_map(|(key, _)| String::from_utf8(key).ok());
         // Collect before locking `noted`, which is also locked while a shard's rows are held.
-        let names: Vec<Arc<str>> = keys.map(Arc::from).chain(contacts.names()).collect();
-        self.noted.lock().names.extend(names);
+        let names: Vec<Arc<str>> = keys.map(Arc::from).chain(contacts.list_names()).collect();
+        self.dirty.lock().names.extend(names);
         *db = Some(opened);
         self.log_result(Ok::<(), Error>(()))
     }
@@ -118,10 +121,11 @@ impl RegistrationDiskStore {
     }
 
     /// Loads an earlier process's registrations and deletes those that have expired.
-    pub(super) fn load(&self, contacts: &RegisteredContacts) {
+    pub(super) fn load_registrations(&self, contacts: &RegisteredContacts) {
         let now = supervise::now();
-        let (db, mut gone) = (self.db.lock(), Vec::new());
-        for entry in db.iter().flat_map(entries) {
+        let db = self.db.lock();
+        let mut gone = Vec::new();
+        for entry in db.iter().flat_map(scan_entries) {
             let (key, value) = match entry {
                 Ok(entry) => entry,
                 Err(error) => {
@@ -132,7 +136,7 @@ impl RegistrationDiskStore {
             let kept: Option<StoredAor> = binary::decode(&value);
             let taken = kept.is_some_and(|kept| {
                 let passed = now.wall.0.saturating_sub(kept.written.0);
-                contacts.bring_back(&kept.copies.complete(), passed, kept.edge, now)
+                contacts.restore_from_disk(&kept.copies.with_grants_in_rows(), passed, kept.edge, now)
             });
             if !taken {
                 gone.push(Change::Delete(key));
@@ -143,8 +147,8 @@ impl RegistrationDiskStore {
     }
 
     /// Marks an AoR as changed.
-    pub(super) fn note(&self, name: &Arc<str>) {
-        let mut noted = self.noted.lock();
+    pub(super) fn mark_changed(&self, name: &Arc<str>) {
+        let mut noted = self.dirty.lock();
         noted.names.insert(Arc::clone(name));
         noted.number += 1;
         drop(noted);
@@ -152,20 +156,23 @@ impl RegistrationDiskStore {
     }
 
     /// Waits until all changes so far would survive a process crash, or until the timeout.
-    pub(super) async fn written(&self) {
-        let number = self.noted.lock().number;
+    pub(super) async fn wait_until_written(&self) {
+        let number = self.dirty.lock().number;
         let mut written = self.written.subscribe();
         let _ =
             tokio::time::timeout(REGISTRATION_DISK_WRITE_TIMEOUT, written.wait_for(|written| *written >= number)).await;
     }
 
     /// Writes changed AoRs to disk for as long as this future runs.
-    pub(super) async fn keep(self: Arc<Self>, contacts: RegisteredContacts, me: impl Fn() -> NodeId) -> String {
+    pub(super) async fn run_writer(self: Arc<Self>, contacts: RegisteredContacts, me: impl Fn() -> NodeId) -> String {
         loop {
             // Wake up even when idle, so that the last writes are synced within a second or so.
             let _ = tokio::time::timeout(REGISTRATION_DISK_SYNC_INTERVAL, self.wake.notified()).await;
-            let (disk, contacts, edge) = (Arc::clone(&self), contacts.clone(), me());
-            let is_written = tokio::task::spawn_blocking(move || disk.write(&contacts, edge) && disk.sync());
+            let disk = Arc::clone(&self);
+            let contacts = contacts.clone();
+            let edge = me();
+            let is_written =
+                tokio::task::spawn_blocking(move || disk.write_changed(&contacts, edge) && disk.sync_if_due());
             if !is_written.await.unwrap_or(false) {
                 tokio::time::sleep(REGISTRATION_DISK_RETRY_DELAY).await;
                 self.wake.notify_one();
@@ -174,7 +181,7 @@ impl RegistrationDiskStore {
     }
 
     /// Syncs written data, at most once per [`REGISTRATION_DISK_SYNC_INTERVAL`]. Returns whether that succeeded.
-    fn sync(&self) -> bool {
+    fn sync_if_due(&self) -> bool {
         let mut unsynced = self.unsynced.lock();
         if unsynced.is_none_or(|since| since.elapsed() < REGISTRATION_DISK_SYNC_INTERVAL) {
             return true;
@@ -185,12 +192,12 @@ impl RegistrationDiskStore {
     }
 
     /// Writes the changed AoRs and returns whether that succeeded. Unwritten ones stay marked.
-    pub(super) fn write(&self, contacts: &RegisteredContacts, edge: NodeId) -> bool {
-        if self.fails.load(Ordering::Relaxed) && !self.renew(contacts) {
+    pub(super) fn write_changed(&self, contacts: &RegisteredContacts, edge: NodeId) -> bool {
+        if self.is_failing.load(Ordering::Relaxed) && !self.reopen_after_failure(contacts) {
             return false;
         }
         let DirtyAors { names, number } = {
-            let mut noted = self.noted.lock();
+            let mut noted = self.dirty.lock();
             DirtyAors { names: std::mem::take(&mut noted.names), number: noted.number }
         };
         let names: Vec<Arc<str>> = names.into_iter().collect();
@@ -198,7 +205,7 @@ impl RegistrationDiskStore {
             let mut batch = Vec::new();
             for name in some {
                 let now = supervise::now();
-                let copies = contacts.copies([&**name], now);
+                let copies = contacts.export_replicas([&**name], now);
                 if copies.rows.iter().all(|(_, row)| row.is_none()) {
                     batch.push(Change::Delete(name.as_bytes().into()));
                 } else {
@@ -208,7 +215,7 @@ impl RegistrationDiskStore {
             }
             self.unsynced.lock().get_or_insert_with(Instant::now);
             if !self.with_db(|db| db.write(DEFAULT_FAMILY, batch, false)) {
-                self.noted.lock().names.extend(names[at * MAX_AORS_PER_DISK_WRITE..].iter().cloned());
+                self.dirty.lock().names.extend(names[at * MAX_AORS_PER_DISK_WRITE..].iter().cloned());
                 return false;
             }
         }
@@ -219,7 +226,7 @@ impl RegistrationDiskStore {
     /// Logs the result of a disk operation if it is the first failure or the first success after one. Returns whether
     /// the operation succeeded.
     fn log_result(&self, done: Result<(), impl Display>) -> bool {
-        let had_failed = self.fails.swap(done.is_err(), Ordering::Relaxed);
+        let had_failed = self.is_failing.swap(done.is_err(), Ordering::Relaxed);
         match &done {
             Err(error) if !had_failed => {
                 tracing::error!(%error, "registrar: failed to store registrations; phones would have to register again after a restart");
@@ -231,14 +238,14 @@ impl RegistrationDiskStore {
     }
 }
 
-fn db(folder: &Path) -> Result<Database, kv_store::Error> {
+fn open_database(folder: &Path) -> Result<Database, kv_store::Error> {
     let mut settings = kv_store::budget::RocksDbStoreKind::Registrations.options();
     settings.set_max_background_jobs(1);
     settings.set_max_total_wal_size(32 << 20);
     Ok(Database::open(folder, |_| settings.clone())?.0)
 }
 
-fn entries(db: &Database) -> impl Iterator<Item = Result<(Vec<u8>, Vec<u8>), kv_store::Error>> {
+fn scan_entries(db: &Database) -> impl Iterator<Item = Result<(Vec<u8>, Vec<u8>), kv_store::Error>> {
     let mut cursor = db.scan(DEFAULT_FAMILY, keys_from(&[]), uncached());
     std::iter::from_fn(move || Some(cursor.advance().transpose()?.map(|(key, value)| (key.into(), value.into()))))
 }

@@ -58,7 +58,7 @@ impl FailedEdges {
         if !outages.is_in_grace(now.mono) {
             return;
         }
-        for aor in registrar.contacts.expiring(share, AOR_SUPERVISOR_COUNT, now, GRACE_LOOKAHEAD) {
+        for aor in registrar.contacts.list_expiring(share, AOR_SUPERVISOR_COUNT, now, GRACE_LOOKAHEAD) {
             registrar.contacts.extend_bindings(&aor, None, now, |binding| outages.grace_until(binding));
         }
     }
@@ -72,12 +72,12 @@ impl FailedEdges {
         let outages = outages.get_or_insert_with(|| {
             // Shards return to a restarted node, whose phones may not have noticed yet.
             let mut outages = EdgeOutages::default();
-            outages.observe_node(self.started, cluster.me(), false);
-            outages.observe_node(self.started, cluster.me(), true);
+            outages.observe_node(self.started, cluster.own_node_id(), false);
+            outages.observe_node(self.started, cluster.own_node_id(), true);
             outages
         });
-        for node in cluster.replicated().members().keys().copied() {
-            outages.observe_node(now, node, cluster.is_up(node) && !cluster.reach.is_unreachable(node));
+        for node in cluster.replicated_state().members().keys().copied() {
+            outages.observe_node(now, node, cluster.is_up(node) && !cluster.reachability.is_unreachable(node));
         }
     }
 
@@ -86,7 +86,7 @@ impl FailedEdges {
         let transport = phone.flow.transport;
         let remote = if transport == Transport::Udp { Some(phone.flow.remote) } else { listens_at(phone) };
         let Some(remote) = remote else { return };
-        let Some(local) = registrar.outlet.locals.pick(transport, remote) else { return };
+        let Some(local) = registrar.sip_sender.locals.pick_listener(transport, remote) else { return };
         let token = random::seed();
         let mut probes = self.probes.lock();
         if probes.len() >= MAX_PENDING_PROBES {
@@ -106,13 +106,13 @@ impl FailedEdges {
         let Some(probe) = self.probes.lock().remove(&token) else { return };
         let now = supervise::now();
         let outages = self.outages();
-        let is_owner = registrar.cluster.acts_for(shard_of(&probe.aor), now.mono);
-        let turn = is_owner.then(|| distributed::turn(&registrar.cluster, &probe.aor));
+        let is_owner = registrar.cluster.may_serve_shard(shard_of(&probe.aor), now.mono);
+        let turn = is_owner.then(|| distributed::write_epoch(&registrar.cluster, &probe.aor));
         let until = |binding: &Binding| {
             if binding.contact == probe.contact { outages.extension_by_response(now.mono, binding) } else { None }
         };
         if registrar.contacts.extend_bindings(&probe.aor, turn, now, until) && is_owner {
-            registrar.contacts.lacks_copy(&probe.aor);
+            registrar.contacts.note_missing_standby_copy(&probe.aor);
         }
     }
 }

@@ -12,7 +12,7 @@ pub(super) fn of_secret(ha1: &Ha1) -> u32 {
 }
 
 /// The hashes of all credentials that may register `aor`.
-pub(super) fn valid(view: &View, aor: &str) -> SmallVec<[u32; 4]> {
+pub(super) fn valid_credential_hashes(view: &View, aor: &str) -> SmallVec<[u32; 4]> {
     match aor.strip_prefix("sip:").and_then(|aor| aor.rsplit_once('@')) {
         Some((name, "user.invalid")) => {
             view.user(name).into_iter().flat_map(|user| user.secrets()).map(of_secret).collect()
@@ -27,7 +27,7 @@ pub(super) fn valid(view: &View, aor: &str) -> SmallVec<[u32; 4]> {
 
 /// Whether the credentials of `aor` are unchanged since its row was stored with `grant`. A row from an earlier release
 /// has none, and stays valid as long as the SIP user or trunk exists.
-pub(super) fn holds(view: &View, aor: &str, grant: u32) -> bool {
-    let valid = valid(view, aor);
+pub(super) fn is_still_valid(view: &View, aor: &str, grant: u32) -> bool {
+    let valid = valid_credential_hashes(view, aor);
     !valid.is_empty() && (grant == 0 || grant == ::registrar::Aor::combined_grant(&valid))
 }

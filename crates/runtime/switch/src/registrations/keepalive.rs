@@ -43,7 +43,7 @@ pub(super) fn is_due_between_rounds(binding: &Binding, now: Instant) -> bool {
 
 /// Sends the keepalives, probes and pushes that are due in `round`, for the phones of supervisor `share` out of
 /// [`AOR_SUPERVISOR_COUNT`].
-pub(super) fn send(registrar: &Arc<Registrar>, share: usize, round: usize) {
+pub(super) fn send_due_keepalives(registrar: &Arc<Registrar>, share: usize, round: usize) {
     let now = supervise::now();
     let outages = registrar.failed_edges.outages();
     let needs_push = |phone: &Binding| push::is_refresh_due(phone, now.mono, NAT_KEEPALIVE_INTERVAL_SECONDS as u32);
@@ -51,7 +51,11 @@ pub(super) fn send(registrar: &Arc<Registrar>, share: usize, round: usize) {
     let wanted = |phone: &Binding| is_due(phone, now.mono) || needs_push(phone) || needs_probe(phone);
     for (aor, phone) in phones_in_round(registrar, share, round, now, wanted) {
         if needs_push(&phone) {
-            supervise::spawn(push::refresh(Arc::clone(registrar), Arc::clone(&aor), phone.contact.clone()));
+            supervise::spawn(push::request_reregistration(
+                Arc::clone(registrar),
+                Arc::clone(&aor),
+                phone.contact.clone(),
+            ));
         }
         if needs_probe(&phone) {
             registrar.failed_edges.probe_phone(registrar, aor, &phone);
@@ -76,7 +80,7 @@ fn phones_in_round(
 ) -> Vec<(Arc<str>, Binding)> {
     // An isolated node serves no shard, but is the only node that its phones can reach.
     let acts = |shard| registrar.cluster.shard_owner(shard, now.mono) == ShardOwner::Ours;
-    registrar.contacts.in_round(
+    registrar.contacts.bindings_due_in_round(
         (share, AOR_SUPERVISOR_COUNT),
         (round % NAT_KEEPALIVE_INTERVAL_SECONDS, NAT_KEEPALIVE_INTERVAL_SECONDS),
         now,
@@ -87,7 +91,7 @@ fn phones_in_round(
 
 /// Sends an OPTIONS once. That of the next round makes up for a lost one.
 pub(super) fn send_options(registrar: &Registrar, phone: &Binding, flow: &Flow, token: u64) {
-    let Some(local) = registrar.outlet.locals.at(flow.transport, flow.local) else { return };
+    let Some(local) = registrar.sip_sender.locals.find_by_bound_address(flow.transport, flow.local) else { return };
     let us = format!("<sip:ping@{}>", local.advertised);
     let transport = if flow.transport == Transport::Tcp { "TCP" } else { "UDP" };
     let mut request = MessageBuilder::request(Method::Options, &phone.contact)
@@ -107,5 +111,5 @@ pub(super) fn send_options(registrar: &Registrar, phone: &Binding, flow: &Flow, 
     if let Some(path) = &phone.path {
         request.add(Name::Route, path);
     }
-    registrar.outlet.send(request.finish(), flow);
+    registrar.sip_sender.send_message(request.finish(), flow);
 }

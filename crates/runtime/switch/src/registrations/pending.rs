@@ -24,7 +24,7 @@ pub(super) struct HeldRegister {
     /// When the REGISTER was received.
     pub(super) at: Instant,
     /// The node to which the REGISTER was forwarded, if any.
-    pub(super) with: Option<NodeId>,
+    pub(super) forwarded_to: Option<NodeId>,
     /// Whether another node forwarded the REGISTER here, in which case it is not forwarded again.
     pub(super) is_carried: bool,
 }
@@ -34,7 +34,7 @@ impl HeldRegister {
     fn is_due(&self, shard_owner: ShardOwner) -> bool {
         match shard_owner {
             ShardOwner::Ours => true,
-            ShardOwner::Of(owner) => !self.is_carried && self.with != Some(owner),
+            ShardOwner::Of(owner) => !self.is_carried && self.forwarded_to != Some(owner),
             ShardOwner::Unavailable => false,
         }
     }
@@ -46,7 +46,7 @@ pub(super) struct HeldRegisters(Mutex<VecDeque<HeldRegister>>);
 
 impl HeldRegisters {
     /// Holds a REGISTER, or returns it if the queue is full.
-    pub(super) fn keep(&self, pending: HeldRegister) -> Result<(), Box<HeldRegister>> {
+    pub(super) fn hold_register(&self, pending: HeldRegister) -> Result<(), Box<HeldRegister>> {
         let mut waiting = self.0.lock();
         if waiting.len() >= MAX_HELD_REGISTERS {
             return Err(Box::new(pending));
@@ -56,12 +56,17 @@ impl HeldRegisters {
     }
 
     /// Removes and returns the REGISTERs whose AoR has a new owner, and those that timed out without one.
-    pub(super) fn sort(&self, now: Instant, shard_owner: impl Fn(u16) -> ShardOwner) -> [Vec<HeldRegister>; 2] {
-        let (mut due, mut late) = (Vec::new(), Vec::new());
+    pub(super) fn take_ready_and_expired(
+        &self,
+        now: Instant,
+        shard_owner: impl Fn(u16) -> ShardOwner,
+    ) -> [Vec<HeldRegister>; 2] {
+        let mut due = Vec::new();
+        let mut late = Vec::new();
         let mut waiting = self.0.lock();
         for pending in std::mem::take(&mut *waiting) {
             if now.since(pending.at) >= REGISTER_HOLD_TIMEOUT {
-                late.extend(Some(pending).filter(|pending| pending.with.is_none()));
+                late.extend(Some(pending).filter(|pending| pending.forwarded_to.is_none()));
             } else if pending.is_due(shard_owner(shard_of(&pending.aor))) {
                 due.push(pending);
             } else {
@@ -78,7 +83,7 @@ mod tests {
     use bytes::Bytes;
     use sip::Transport;
 
-    fn pending(with: Option<NodeId>, is_carried: bool) -> HeldRegister {
+    fn pending(forwarded_to: Option<NodeId>, is_carried: bool) -> HeldRegister {
         let request = "REGISTER sip:example.net SIP/2.0\r\nVia: SIP/2.0/TCP 192.0.2.1;branch=z9hG4bK1\r\nFrom: <sip:a@example.net>;tag=1\r\n\
                        To: <sip:a@example.net>\r\nCall-ID: c\r\nCSeq: 1 REGISTER\r\nMax-Forwards: 70\r\nContent-Length: 0\r\n\r\n";
         let address = "192.0.2.1:5060".parse().expect("an address");
@@ -87,15 +92,15 @@ mod tests {
             request: Message::parse(Bytes::from_static(request.as_bytes())).expect("valid"),
             flow: Flow::new(Transport::Tcp, address, address),
             at: Instant::ORIGIN,
-            with,
+            forwarded_to,
             is_carried,
         }
     }
 
     fn sorted(pending: HeldRegister, after: Duration, shard_owner: ShardOwner) -> [usize; 3] {
         let waiting = HeldRegisters::default();
-        assert!(waiting.keep(pending).is_ok());
-        let [due, late] = waiting.sort(Instant::ORIGIN + after, |_| shard_owner);
+        assert!(waiting.hold_register(pending).is_ok());
+        let [due, late] = waiting.take_ready_and_expired(Instant::ORIGIN + after, |_| shard_owner);
         [due.len(), late.len(), waiting.0.lock().len()]
     }
 

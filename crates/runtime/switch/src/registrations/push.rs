@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use sip::addr::NameAddr;
 use sip::push::{PushAddress, without_token};
 use sip::uri::unescape;
-use sip::{Message, Name};
+use sip::{Message, Name, status};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -28,7 +28,11 @@ const PUSH_REGISTRATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The push services to confirm to a REGISTER for `aor` (§5.6.1); empty if it asks for none.
 ///
 /// Fails with 555 if the user has gateways, but none for the app's service. Without any, the parameters are ignored.
-pub(super) fn services(registrar: &Registrar, aor: &str, request: &Message) -> Result<Vec<schema::Name>, Reject> {
+pub(super) fn services_to_confirm(
+    registrar: &Registrar,
+    aor: &str,
+    request: &Message,
+) -> Result<Vec<schema::Name>, Reject> {
     let mut params =
         request.values(Name::Contact).filter_map(|value| Some(NameAddr::parse(value)?.parsed_uri()?.params));
     let Some(params) = params.find(|params| params.has("pn-provider")) else { return Ok(Vec::new()) };
@@ -41,37 +45,46 @@ pub(super) fn services(registrar: &Registrar, aor: &str, request: &Message) -> R
     let Some(wanted) = params.get("pn-provider").filter(|it| !it.is_empty() && !services.is_empty()) else {
         return Ok(services);
     };
-    let unsupported = Reject { code: 555, reason: "Push Notification Service Not Supported", min_expires: None };
+    let unsupported = Reject {
+        code: status::PUSH_SERVICE_NOT_SUPPORTED,
+        reason: "Push Notification Service Not Supported",
+        min_expires: None,
+    };
     services.into_iter().find(|it| it.eq_ignore_ascii_case(wanted)).map(|it| vec![it]).ok_or(unsupported)
 }
 
 /// Wakes an app and returns the hop at which it has registered; `None` if it has not in time. If the gateway fails,
 /// the former hop is returned, because the app may be awake.
-pub(crate) async fn wake(registrar: &Arc<Registrar>, push: &PushRequest) -> Option<NextHop> {
-    let (address, aor) = (PushAddress::of(push.hop.uri.as_deref()?)?, user_aor(&push.user));
+pub(crate) async fn wake_app(registrar: &Arc<Registrar>, push: &PushRequest) -> Option<NextHop> {
+    let address = PushAddress::of(push.hop.uri.as_deref()?)?;
+    let aor = user_aor(&push.user);
     let began = supervise::now().mono;
     // The app may return with another push token.
-    let known =
-        distributed::bindings(registrar, &aor).await.into_iter().find(|(it, _)| it.push_address() == Some(address));
+    let known = distributed::find_bindings(registrar, &aor)
+        .await
+        .into_iter()
+        .find(|(it, _)| it.push_address() == Some(address));
     let instance = known.and_then(|(binding, _)| binding.instance);
     let registered = async {
         loop {
             sleep(PUSH_REGISTRATION_POLL_INTERVAL).await;
-            for (mut binding, flow) in distributed::bindings(registrar, &aor).await {
-                if let Some(flow) = flow.filter(|_| binding.refreshed_at >= began)
+            for (mut binding, flow) in distributed::find_bindings(registrar, &aor).await {
+                if let Some(flow) = flow
+                    && binding.refreshed_at >= began
                     && (binding.push_address() == Some(address) || instance.is_some() && binding.instance == instance)
                 {
                     binding.flow = flow;
-                    return contacts::hop(&binding);
+                    return contacts::hop_for_binding(&binding);
                 }
             }
         }
     };
-    let (call_id, caller) = (&*push.call_id, push.caller.as_deref());
+    let call_id = &*push.call_id;
+    let caller = push.caller.as_deref();
     let data = json!({ "call_id": call_id, "caller": caller, "ttl_seconds": PushRequest::WAKE_TIMEOUT.as_secs() });
     let (hop, result) = tokio::select! {
         biased;
-        false = send(registrar, &push.user, address, "push.call", data) => (Some(push.hop.clone()), "gateway_failed"),
+        false = send_push(registrar, &push.user, address, "push.call", data) => (Some(push.hop.clone()), "gateway_failed"),
         hop = registered => (hop, "woken"),
         () = sleep(PushRequest::WAKE_TIMEOUT) => (None, "timeout"),
     };
@@ -90,15 +103,16 @@ pub(super) fn is_refresh_due(binding: &Binding, now: Instant, interval: u32) -> 
 }
 
 /// Asks the app with this contact to register again.
-pub(super) async fn refresh(registrar: Arc<Registrar>, aor: Arc<str>, contact: Box<str>) {
+pub(super) async fn request_reregistration(registrar: Arc<Registrar>, aor: Arc<str>, contact: Box<str>) {
     let user = registrar.contexts.tables.view().user(owner_of(&aor)).cloned();
     if let Some((user, address)) = user.filter(|user| *user_aor(user) == *aor).zip(PushAddress::of(&contact)) {
-        send(&registrar, &user, address, "push.refresh", json!({ "ttl_seconds": PUSH_BEFORE_EXPIRY_SECONDS })).await;
+        send_push(&registrar, &user, address, "push.refresh", json!({ "ttl_seconds": PUSH_BEFORE_EXPIRY_SECONDS }))
+            .await;
     }
 }
 
 /// Returns whether a gateway has accepted the push.
-async fn send(registrar: &Registrar, user: &User, address: PushAddress<'_>, kind: &str, mut data: Value) -> bool {
+async fn send_push(registrar: &Registrar, user: &User, address: PushAddress<'_>, kind: &str, mut data: Value) -> bool {
     let gateway = registrar.contexts.tables.view().tables().push_gateway(user, address.provider).cloned();
     let Some(gateway) = gateway else { return false };
     for (key, value) in [("provider", Some(address.provider)), ("param", address.param), ("prid", Some(address.prid))] {

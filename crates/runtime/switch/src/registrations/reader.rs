@@ -10,14 +10,14 @@ use sip::addr::NameAddr;
 use sip::digest::{Credentials, DigestVerdict, Ha1};
 use sip::header::expires_seconds;
 use sip::uri::Uri;
-use sip::{Flow, Message, Name};
+use sip::{Flow, Message, Name, status};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The AoR that a REGISTER is for; `None` if To has no user. An unknown user gets an AoR that can never be registered.
-pub(super) fn aor(registrar: &Registrar, request: &Message) -> Option<Arc<str>> {
+pub(super) fn aor_of_register(registrar: &Registrar, request: &Message) -> Option<Arc<str>> {
     let view = registrar.contexts.tables.view();
-    let login = login(&view, request)?;
+    let login = user_name_of_register(&view, request)?;
     let name = domain_of(&view, request, &login).qualify(&login);
     let aor = match (view.user(&name), view.trunk_by_username(&name)) {
         (Some(user), _) => user_aor(user),
@@ -36,7 +36,7 @@ fn domain_of<'v>(view: &'v View, request: &Message, login: &str) -> AuthDomain<'
 /// The user name of the party that a REGISTER is for. It is the name in To, unless that is a number of the party that
 /// the credentials name. The binding is always that of the party whose password is checked, so it can never attract
 /// another party's calls.
-fn login(view: &View, request: &Message) -> Option<String> {
+fn user_name_of_register(view: &View, request: &Message) -> Option<String> {
     let in_to = request.to()?.parsed_uri()?.number().filter(|name| !name.is_empty())?;
     let Some(credentials) = request.get(Name::Authorization).and_then(Credentials::parse) else { return Some(in_to) };
     let username = credentials.username();
@@ -90,30 +90,34 @@ pub(super) enum RegisterAuth {
 /// Verifies the digest. An unknown user is challenged like a known one, so that usernames cannot be enumerated.
 pub(super) fn authenticate(registrar: &Registrar, request: &Message, flow: &Flow) -> RegisterAuth {
     let view = registrar.contexts.tables.view();
-    let name = login(&view, request);
+    let name = user_name_of_register(&view, request);
     let domain = domain_of(&view, request, name.as_deref().unwrap_or_default());
     let algorithm = name.as_ref().and_then(|name| view.digest_of(&domain.qualify(name))).unwrap_or_default();
     let settings = registrar.contexts.settings();
-    let exchange = settings.authenticate(&view, supervise::now(), request, flow.remote.ip(), domain.realm());
+    let exchange = settings.begin_digest_exchange(&view, supervise::now(), request, flow.remote.ip(), domain.realm());
     let Some(credentials) = exchange.credentials() else {
         return RegisterAuth::Challenge(exchange.challenge(algorithm, false));
     };
-    let Some(name) = name else { return RegisterAuth::Refuse(400, "To names no user") };
-    let (user, is_owner) = (domain.qualify(&name), credentials.username() == name);
+    let Some(name) = name else { return RegisterAuth::Refuse(status::BAD_REQUEST, "To names no user") };
+    let user = domain.qualify(&name);
+    let is_owner = credentials.username() == name;
     let of_user =
         view.user(&user).map(|row| (row.name.to_string(), ::call::secret_of(row, &exchange, &credentials).clone()));
-    let secret = of_user.or_else(|| trunk_secret(&view, &user)).filter(|_| is_owner);
+    let secret = if is_owner { of_user.or_else(|| trunk_secret(&view, &user)) } else { None };
     match (exchange.verify(&credentials, secret.as_ref().map(|(_, ha1)| (&*user, ha1)), algorithm), secret) {
         (DigestVerdict::Valid { .. }, Some((owner, ha1))) => {
             RegisterAuth::User { name: owner, grant: grant::of_secret(&ha1) }
         }
         (DigestVerdict::Stale, _) => RegisterAuth::Challenge(exchange.challenge(algorithm, true)),
         (DigestVerdict::Wrong | DigestVerdict::Valid { .. }, _) => {
-            counters::reject("wrong_digest");
+            counters::count_rejection("wrong_digest");
             ::call::record_wrong_credentials(&view, &exchange, &user);
-            RegisterAuth::Refuse(403, if is_owner { "Forbidden" } else { "Not the owner of this address of record" })
+            RegisterAuth::Refuse(
+                status::FORBIDDEN,
+                if is_owner { "Forbidden" } else { "Not the owner of this address of record" },
+            )
         }
-        (DigestVerdict::Malformed, _) => RegisterAuth::Refuse(400, "Malformed Authorization"),
+        (DigestVerdict::Malformed, _) => RegisterAuth::Refuse(status::BAD_REQUEST, "Malformed Authorization"),
     }
 }
 
@@ -130,7 +134,7 @@ pub(super) fn with_register(
     (user, grant): (&str, u32),
     then: impl FnOnce(&Register<'_>) -> Result<RegisterResponse, Reject>,
 ) -> Result<RegisterResponse, Reject> {
-    let malformed = |reason| Reject { code: 400, reason, min_expires: None };
+    let malformed = |reason| Reject { code: status::BAD_REQUEST, reason, min_expires: None };
     let values: SmallVec<[&str; 2]> = request.values(Name::Contact).collect();
     let mut list: SmallVec<[Contact<'_>; 2]> = SmallVec::new();
     let contacts = match values.as_slice() {
@@ -138,7 +142,7 @@ pub(super) fn with_register(
         ["*"] => Contacts::Wildcard,
         values => {
             for value in values {
-                list.push(contact(value).ok_or_else(|| malformed("Malformed Contact"))?);
+                list.push(parse_contact(value).ok_or_else(|| malformed("Malformed Contact"))?);
             }
             Contacts::List(&list)
         }
@@ -163,14 +167,14 @@ pub(super) fn uses_outbound(request: &Message) -> bool {
         |path| NameAddr::parse(path).and_then(|path| path.parsed_uri()).is_some_and(|uri| uri.params.has("ob"));
     let is_direct = request.values(Name::Via).nth(1).is_none();
     let names_flow =
-        |value| contact(value).is_some_and(|contact| contact.instance.is_some() && contact.reg_id.is_some());
+        |value| parse_contact(value).is_some_and(|contact| contact.instance.is_some() && contact.reg_id.is_some());
     request.lists(Name::Supported, "outbound")
         && request.values(Name::Contact).any(names_flow)
         && (is_direct || request.values(Name::Path).last().is_some_and(is_marked))
 }
 
 /// Parses one Contact.
-fn contact(value: &str) -> Option<Contact<'_>> {
+fn parse_contact(value: &str) -> Option<Contact<'_>> {
     let addr = NameAddr::parse(value)?;
     Uri::parse(addr.uri)?;
     let thousandths = |q: &str| q.parse::<f32>().ok().filter(|q| (0.0..=1.0).contains(q)).map(|q| (q * 1000.0).round());

@@ -22,14 +22,18 @@ const OLD_BINDING_FALLBACK_DELAY: Duration = Duration::from_secs(10);
 const MAX_RECONNECT_BINDING_AGE: Duration = Duration::from_secs(20);
 
 /// Waits for a flow to the party that was not tried yet; `None` if none appears in time.
-pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &UnresponsiveRegisteredParty) -> Option<Flow> {
+pub(crate) async fn wait_for_new_flow(
+    registrar: &Arc<Registrar>,
+    absent: &UnresponsiveRegisteredParty,
+) -> Option<Flow> {
     let aor = match &absent.party {
         AttemptTarget::User(user) => user_aor(user),
         AttemptTarget::Registered(trunk) | AttemptTarget::Trunk(trunk) => trunk_aor(trunk),
     };
     // In a call, a PBX may put the caller's number in its Contact.
     let is_line = matches!(absent.party, AttemptTarget::User(_));
-    let (me, now) = (registrar.cluster.me(), supervise::now().mono);
+    let me = registrar.cluster.own_node_id();
+    let now = supervise::now().mono;
     // A leg may give this node's ID as its edge node, whereas the flows of bindings never do.
     let own = |flow: &Flow| Flow { edge: if flow.edge == me { 0 } else { flow.edge }, ..*flow };
     let tried: Vec<Flow> = absent.tried.iter().map(own).collect();
@@ -45,7 +49,7 @@ pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &UnresponsiveRe
         let searched = supervise::now().mono.since(now);
         let waited = absent.waited + searched;
         search.is_late = waited >= OLD_BINDING_FALLBACK_DELAY;
-        let flow = search.way(&distributed::bindings(registrar, &aor).await);
+        let flow = search.pick_untried_flow(&distributed::find_bindings(registrar, &aor).await);
         let pause = (waited / 4).clamp(REREGISTRATION_POLL_INTERVAL_RANGE[0], REREGISTRATION_POLL_INTERVAL_RANGE[1]);
         if flow.is_some() || searched + pause >= absent.timeout {
             let result = if flow.is_some() { "found" } else { "none" };
@@ -72,7 +76,7 @@ struct ReconnectedPhoneSearch<'a> {
 
 impl ReconnectedPhoneSearch<'_> {
     /// Picks from `bindings` the best flow that belongs to the phone in the call and has not been tried yet.
-    fn way(&mut self, bindings: &[(Binding, Option<Flow>)]) -> Option<Flow> {
+    fn pick_untried_flow(&mut self, bindings: &[(Binding, Option<Flow>)]) -> Option<Flow> {
         let lost = *self.tried.first()?;
         let own = bindings.iter().find(|(binding, _)| same_uri(&binding.contact, self.contact));
         if let Some(instance) = own.and_then(|(binding, _)| binding.instance.clone()) {
@@ -81,7 +85,7 @@ impl ReconnectedPhoneSearch<'_> {
         let bindings: Vec<_> =
             bindings.iter().filter(|(binding, _)| binding.flow.transport == lost.transport).collect();
         let certain: Vec<_> =
-            bindings.iter().filter(|(binding, _)| self.is_its(binding, &lost) == Some(true)).collect();
+            bindings.iter().filter(|(binding, _)| self.belongs_to_party(binding, &lost) == Some(true)).collect();
         let new = |way: &Option<Flow>| way.filter(|way| self.is_new(way));
         if let Some(way) = certain.iter().find_map(|(_, way)| new(way)) {
             return Some(way);
@@ -93,8 +97,8 @@ impl ReconnectedPhoneSearch<'_> {
             return None;
         }
         let is_only = bindings.len() == 1;
-        let unknown = bindings.iter().filter(|(binding, _)| self.is_its(binding, &lost).is_none());
-        unknown.filter(|(binding, _)| self.looks_like(binding, &lost, is_only)).find_map(|(_, way)| new(way))
+        let unknown = bindings.iter().filter(|(binding, _)| self.belongs_to_party(binding, &lost).is_none());
+        unknown.filter(|(binding, _)| self.resembles_phone(binding, &lost, is_only)).find_map(|(_, way)| new(way))
     }
 
     fn is_new(&self, way: &Flow) -> bool {
@@ -106,7 +110,7 @@ impl ReconnectedPhoneSearch<'_> {
     }
 
     /// Whether a binding belongs to the party; `None` if that is uncertain.
-    fn is_its(&self, binding: &Binding, lost: &Flow) -> Option<bool> {
+    fn belongs_to_party(&self, binding: &Binding, lost: &Flow) -> Option<bool> {
         if let (Some(one), Some(other)) = (&binding.instance, &self.instance) {
             return Some(one == other);
         }
@@ -117,7 +121,7 @@ impl ReconnectedPhoneSearch<'_> {
     /// Guesses whether a binding belongs to the phone in the call. A browser keeps its Contact, but a phone's Contact
     /// often contains the port of its connection and so changes on reconnecting. A sole binding must have replaced the
     /// previous one. A similar phone that registered long before is the last resort.
-    fn looks_like(&self, binding: &Binding, lost: &Flow, is_only: bool) -> bool {
+    fn resembles_phone(&self, binding: &Binding, lost: &Flow, is_only: bool) -> bool {
         if !self.is_late && self.began.since(binding.refreshed_at) > MAX_RECONNECT_BINDING_AGE {
             return false;
         }
@@ -201,12 +205,13 @@ mod tests {
             is_late: false,
             instance: None,
         };
-        looks.iter().map(|look| search.way(&bindings(look)).map(|flow| flow.remote.port())).collect()
+        looks.iter().map(|look| search.pick_untried_flow(&bindings(look)).map(|flow| flow.remote.port())).collect()
     }
 
     #[test]
     fn a_phone_is_known_again_by_its_contact_without_the_port_or_by_its_instance() {
-        let (new, desk) = ("sip:alice@10.0.0.5:40001;transport=tls", "sip:alice@10.0.0.9:5061;transport=tls");
+        let new = "sip:alice@10.0.0.5:40001;transport=tls";
+        let desk = "sip:alice@10.0.0.9:5061;transport=tls";
         // The phone's old connection, then its failed node, then its new registration.
         let looks: [&[TestBinding<'_>]; 4] = [
             &[(OWN_CONTACT, None, 40_000)],
@@ -216,10 +221,12 @@ mod tests {
         ];
         assert_eq!(found(true, &looks), [None, None, Some(41_000), Some(41_001)]);
         // Another phone of the SIP user stayed registered throughout.
-        let (gone, beside) = ((OWN_CONTACT, None, 0), (desk, None, 42_000));
+        let gone = (OWN_CONTACT, None, 0);
+        let beside = (desk, None, 42_000);
         assert_eq!(found(true, &[&[gone, beside], &[gone, beside, (new, None, 41_000)]]), [None, Some(41_000)]);
         assert_eq!(found(true, &[&[(desk, None, 41_000)]]), [Some(41_000)], "it has moved, and nobody else is there");
-        let (like, other) = ((new, None, OLD_BINDING_PORT), ("sip:alice@10.0.0.6:5061", None, OLD_BINDING_PORT));
+        let like = (new, None, OLD_BINDING_PORT);
+        let other = ("sip:alice@10.0.0.6:5061", None, OLD_BINDING_PORT);
         assert_eq!(found(true, &[&[gone, like], &[like], &[other]]), [None; 3], "these were never away");
         let tried = &[flow(Transport::Tls, 40_000)];
         let mut search = ReconnectedPhoneSearch {
@@ -231,12 +238,13 @@ mod tests {
             instance: None,
         };
         assert_eq!(
-            search.way(&bindings(&[gone, like])).map(|flow| flow.remote.port()),
+            search.pick_untried_flow(&bindings(&[gone, like])).map(|flow| flow.remote.port()),
             Some(OLD_BINDING_PORT),
             "nobody else has come"
         );
         // The phone returns on another network, while a similar phone is registered too.
-        let (moved, like) = ("sip:alice@172.16.0.5:40002;transport=tls", (new, Some("<two>"), 42_000));
+        let moved = "sip:alice@172.16.0.5:40002;transport=tls";
+        let like = (new, Some("<two>"), 42_000);
         let looks: [&[TestBinding<'_>]; 2] =
             [&[(OWN_CONTACT, Some("<one>"), 0), like], &[(moved, Some("<one>"), 41_000), like]];
         assert_eq!(found(true, &looks), [None, Some(41_000)]);
@@ -256,9 +264,10 @@ mod tests {
                 is_late: true,
                 instance: None,
             };
-            search.way(&bindings).map(|flow| (flow.edge, flow.remote.port()))
+            search.pick_untried_flow(&bindings).map(|flow| (flow.edge, flow.remote.port()))
         };
-        let (own, like) = ((OWN_CONTACT, None, 40_000), ("sip:alice@10.0.0.5:5062", None, 41_000));
+        let own = (OWN_CONTACT, None, 40_000);
+        let like = ("sip:alice@10.0.0.5:5062", None, 41_000);
         assert_eq!(found(0, &[own]), None, "that flow was tried");
         assert_eq!(found(3, &[own]), Some((3, 40_000)), "the same NAT port at another node");
         assert_eq!(found(3, &[("sip:other@10.9.9.9", None, 40_000), like]), Some((3, 40_000)), "the same socket");

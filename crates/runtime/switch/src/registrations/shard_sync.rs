@@ -27,12 +27,12 @@ const MAX_SHARDS_PER_AOR_CLEANUP: usize = 16;
 /// Transfers registrations between nodes when shards move, and sends other nodes the updates that they missed.
 #[derive(Default)]
 pub(super) struct RegistrationShardSync {
-    work: Mutex<RegistrationSyncPlan>,
+    plan: Mutex<RegistrationSyncPlan>,
     /// Held by the single task that transfers registrations between nodes. Remaining or new work is done after the next
     /// check.
-    moving: Arc<tokio::sync::Mutex<()>>,
+    transfer_lock: Arc<tokio::sync::Mutex<()>>,
     /// Held by the task that sends other nodes the registration updates that they missed.
-    sending: Arc<tokio::sync::Mutex<()>>,
+    update_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The pending registration updates for each reachable node, with their change counters from
@@ -41,28 +41,32 @@ type MissedAorUpdates = BTreeMap<NodeId, Vec<(PendingAorReplication, u64)>>;
 
 impl RegistrationShardSync {
     /// Checks whether shards have moved, and transfers their registrations in the background.
-    pub(super) fn follow(self: &Arc<Self>, registrar: &Arc<Registrar>) {
-        self.send_missed(registrar);
-        let (me, replicated, now) = (registrar.cluster.me(), registrar.cluster.replicated(), supervise::now().mono);
-        let mut work = self.work.lock();
-        let has_changed = work.see(&replicated, me, now);
-        if work.give_up(&replicated, |node| registrar.cluster.is_up(node), now) || has_changed {
-            work.whole().for_each(|(shard, epoch)| registrar.contacts.set_whole(shard, epoch));
+    pub(super) fn follow_shard_changes(self: &Arc<Self>, registrar: &Arc<Registrar>) {
+        self.send_missed_updates(registrar);
+        let me = registrar.cluster.own_node_id();
+        let replicated = registrar.cluster.replicated_state();
+        let now = supervise::now().mono;
+        let mut work = self.plan.lock();
+        let has_changed = work.follow_placement(&replicated, me, now);
+        if work.stop_waiting_for_gone_nodes(&replicated, |node| registrar.cluster.is_up(node), now) || has_changed {
+            work.fetched_shards().for_each(|(shard, epoch)| registrar.contacts.mark_shard_fetched(shard, epoch));
         }
-        if work.is_time(now) {
-            let forgotten = work.forgets(now, registrar.cluster.holds_lease(now)).take(MAX_SHARDS_PER_AOR_CLEANUP);
-            forgotten.for_each(|shard| registrar.contacts.forget(shard, me));
-            registrar.contacts.publish(&replicated, me);
+        if work.take_maintenance_turn(now) {
+            let forgotten =
+                work.shards_to_drop(now, registrar.cluster.holds_lease(now)).take(MAX_SHARDS_PER_AOR_CLEANUP);
+            forgotten.for_each(|shard| registrar.contacts.drop_shard(shard, me));
+            registrar.contacts.publish_metrics(&replicated, me);
         }
-        let todo = work.todo(|node| registrar.cluster.is_up(node));
+        let actions = work.ready_transfers(|node| registrar.cluster.is_up(node));
         drop(work);
-        if todo == ReadyAorTransfers::default() {
+        if actions == ReadyAorTransfers::default() {
             return;
         }
-        let Ok(turn) = Arc::clone(&self.moving).try_lock_owned() else { return };
-        let (keeper, registrar) = (Arc::clone(self), Arc::clone(registrar));
+        let Ok(turn) = Arc::clone(&self.transfer_lock).try_lock_owned() else { return };
+        let keeper = Arc::clone(self);
+        let registrar = Arc::clone(registrar);
         supervise::spawn(async move {
-            supervise::catch_panic("registration", keeper.perform(&registrar, todo)).await;
+            supervise::catch_panic("registration", keeper.perform_transfers(&registrar, actions)).await;
             drop(turn);
         });
     }
@@ -70,20 +74,20 @@ impl RegistrationShardSync {
     /// Postpones dropping the registrations of the shards that `copies` belong to, because this node may be their new
     /// standby without knowing it yet. Registrations of phones that registered through this node are kept anyway, and
     /// postpone nothing.
-    pub(super) fn expect(&self, copies: &AorReplicas, me: NodeId) {
+    pub(super) fn postpone_dropping_shards(&self, copies: &AorReplicas, me: NodeId) {
         let now = supervise::now();
         let sent = Now { wall: copies.at, ..now };
         let rows = copies.iter().filter(|(name, row, _)| !row.is_some_and(|row| is_over(me, name, row, sent)));
         let shards: BTreeSet<u16> = rows.map(|(name, ..)| shard_of(name)).collect();
-        let mut work = self.work.lock();
-        shards.into_iter().for_each(|shard| work.comes(shard, now.mono));
+        let mut work = self.plan.lock();
+        shards.into_iter().for_each(|shard| work.note_rows_received(shard, now.mono));
     }
 
     /// Sends all nodes the registration updates that they missed, concurrently, so that many phones on one node do not
     /// delay a standby's updates.
-    fn send_missed(&self, registrar: &Arc<Registrar>) {
-        let Ok(turn) = Arc::clone(&self.sending).try_lock_owned() else { return };
-        let missed = missed(registrar);
+    fn send_missed_updates(&self, registrar: &Arc<Registrar>) {
+        let Ok(turn) = Arc::clone(&self.update_lock).try_lock_owned() else { return };
+        let missed = sendable_missed_updates(registrar);
         if missed.is_empty() {
             return;
         }
@@ -101,28 +105,28 @@ impl RegistrationShardSync {
 
     /// Performs the given transfers of registrations, with all nodes concurrently, so that the slowest node delays no
     /// other. Failures are retried next time.
-    async fn perform(&self, registrar: &Arc<Registrar>, todo: ReadyAorTransfers) {
+    async fn perform_transfers(&self, registrar: &Arc<Registrar>, actions: ReadyAorTransfers) {
         let mut asked = JoinSet::new();
-        for (node, shards) in todo.ask {
+        for (node, shards) in actions.fetches {
             let registrar = Arc::clone(registrar);
-            asked.spawn(async move { (node, fetch(&registrar, node, &shards).await, shards) });
+            asked.spawn(async move { (node, fetch_shards(&registrar, node, &shards).await, shards) });
         }
         while let Some(fetched) = asked.join_next().await {
             let Ok((node, Some(news), shards)) = fetched else { continue };
-            let mut work = self.work.lock();
-            work.mark_fetched(node, &shards, &news, &registrar.cluster.replicated());
-            work.whole().for_each(|(shard, epoch)| registrar.contacts.set_whole(shard, epoch));
+            let mut work = self.plan.lock();
+            work.mark_fetched(node, &shards, &news, &registrar.cluster.replicated_state());
+            work.fetched_shards().for_each(|(shard, epoch)| registrar.contacts.mark_shard_fetched(shard, epoch));
         }
         let mut sends = JoinSet::new();
-        for (node, shards) in todo.copy {
+        for (node, shards) in actions.copies {
             let registrar = Arc::clone(registrar);
             // Changes from now on are marked again.
-            self.work.lock().copies(node, &shards);
-            sends.spawn(async move { (node, copy(&registrar, node, &shards).await, shards) });
+            self.plan.lock().note_copy_started(node, &shards);
+            sends.spawn(async move { (node, copy_shards(&registrar, node, &shards).await, shards) });
         }
         while let Some(copied) = sends.join_next().await {
             if let Ok((node, false, shards)) = copied {
-                self.work.lock().has_no_copy(node, &shards);
+                self.plan.lock().note_copy_failed(node, &shards);
             }
         }
     }
@@ -130,26 +134,28 @@ impl RegistrationShardSync {
 
 async fn send_missed_to(registrar: &Registrar, node: NodeId, lacks: &[(PendingAorReplication, u64)]) {
     for page in lacks.chunks(MAX_CATCH_UP_AORS) {
-        let copies = registrar.contacts.copies(page.iter().map(|((_, aor), _)| &**aor), supervise::now());
-        if ask(registrar, node, RegistrationMeshMessage::Copy(copies)).await.is_some() {
-            page.iter().for_each(|(lack, number)| registrar.contacts.lacks_nothing(lack, *number));
+        let copies = registrar.contacts.export_replicas(page.iter().map(|((_, aor), _)| &**aor), supervise::now());
+        if ask_node(registrar, node, RegistrationMeshMessage::Copy(copies)).await.is_some() {
+            page.iter().for_each(|(lack, number)| registrar.contacts.clear_missing_replica(lack, *number));
         }
     }
 }
 
 /// The pending registration updates that can be sent now, by node. Updates that no node needs are discarded.
-fn missed(registrar: &Registrar) -> MissedAorUpdates {
-    let (mut missed, cluster) = (MissedAorUpdates::new(), &registrar.cluster);
+fn sendable_missed_updates(registrar: &Registrar) -> MissedAorUpdates {
+    let mut missed = MissedAorUpdates::new();
+    let cluster = &registrar.cluster;
     if !cluster.holds_lease(supervise::now().mono) {
         // Other nodes may have taken over the shards without this node knowing.
         return missed;
     }
-    let (me, replicated) = (cluster.me(), cluster.replicated());
-    for (lack, number) in registrar.contacts.lacking() {
-        match hearer(&lack, &replicated, me) {
+    let me = cluster.own_node_id();
+    let replicated = cluster.replicated_state();
+    for (lack, number) in registrar.contacts.missing_replicas() {
+        match recipient_of_update(&lack, &replicated, me) {
             Some(node) if cluster.is_up(node) => missed.entry(node).or_default().push((lack, number)),
             Some(_) => {}
-            None => registrar.contacts.lacks_nothing(&lack, number),
+            None => registrar.contacts.clear_missing_replica(&lack, number),
         }
     }
     missed
@@ -158,7 +164,11 @@ fn missed(registrar: &Registrar) -> MissedAorUpdates {
 /// The node to which a pending registration update must be sent. If another node owns the AoR's shard, it is that
 /// owner, because this node accepted the REGISTER while isolated. Returns `None` if no node needs the update: the shard
 /// has no owner or standby (a new one gets a full copy), or the node that the phones registered through has failed.
-fn hearer((edge, aor): &PendingAorReplication, cluster: &placement::Cluster, me: NodeId) -> Option<NodeId> {
+fn recipient_of_update(
+    (edge, aor): &PendingAorReplication,
+    cluster: &placement::Cluster,
+    me: NodeId,
+) -> Option<NodeId> {
     let shard = cluster.shard(shard_of(aor));
     let incarnations = |edge: NodeId| cluster.member(edge).is_some_and(|member| member.liveness != Liveness::Fenced);
     let hearer = match edge {
@@ -171,12 +181,13 @@ fn hearer((edge, aor): &PendingAorReplication, cluster: &placement::Cluster, me:
 
 /// Fetches and merges another node's registrations for these shards. Returns the shards that changed, or `None` if the
 /// transfer was incomplete.
-async fn fetch(registrar: &Registrar, node: NodeId, shards: &[u16]) -> Option<BTreeSet<u16>> {
-    let (mut after, mut news) = (None, BTreeSet::new());
+async fn fetch_shards(registrar: &Registrar, node: NodeId, shards: &[u16]) -> Option<BTreeSet<u16>> {
+    let mut after = None;
+    let mut news = BTreeSet::new();
     loop {
         let question = RegistrationMeshMessage::Fetch { shards: shards.to_vec(), after };
-        let page = AorReplicas::decode(&ask(registrar, node, question).await?)?;
-        match registrar.contacts.adopt(&page, supervise::now()) {
+        let page = AorReplicas::decode(&ask_node(registrar, node, question).await?)?;
+        match registrar.contacts.merge_replicas(&page, supervise::now()) {
             Ok(of) => news.extend(of),
             Err(_) => metrics::counter!("tandem_registrations_unprotected_total").increment(1),
         }
@@ -188,16 +199,16 @@ async fn fetch(registrar: &Registrar, node: NodeId, shards: &[u16]) -> Option<BT
 }
 
 /// Sends a standby all of this node's registrations in these shards, and returns whether it received them.
-async fn copy(registrar: &Registrar, node: NodeId, shards: &[u16]) -> bool {
+async fn copy_shards(registrar: &Registrar, node: NodeId, shards: &[u16]) -> bool {
     let mut after: Option<Box<str>> = None;
     loop {
-        let page = registrar.contacts.page(shards, after.as_deref(), supervise::now());
+        let page = registrar.contacts.export_page(shards, after.as_deref(), supervise::now());
         let more = page.more;
         after = page.rows.last().map(|(name, _)| name.clone());
         if after.is_none() {
             return true;
         }
-        if ask(registrar, node, RegistrationMeshMessage::Copy(page)).await.is_none() {
+        if ask_node(registrar, node, RegistrationMeshMessage::Copy(page)).await.is_none() {
             return false;
         }
         if !more {
@@ -206,6 +217,6 @@ async fn copy(registrar: &Registrar, node: NodeId, shards: &[u16]) -> bool {
     }
 }
 
-async fn ask(registrar: &Registrar, node: NodeId, question: RegistrationMeshMessage) -> Option<bytes::Bytes> {
-    registrar.cluster.ask(node, MessageKind::Registration, question, AOR_PAGE_TRANSFER_TIMEOUT).await
+async fn ask_node(registrar: &Registrar, node: NodeId, question: RegistrationMeshMessage) -> Option<bytes::Bytes> {
+    registrar.cluster.ask_node(node, MessageKind::Registration, question, AOR_PAGE_TRANSFER_TIMEOUT).await
 }

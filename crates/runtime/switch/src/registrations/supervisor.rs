@@ -54,11 +54,11 @@ struct AorSupervisor;
 struct AorSupervisorState {
     registrar: Arc<Registrar>,
     index: usize,
-    awake: FxHashMap<Arc<str>, ActorRef<AorMessage>>,
+    running_actors: FxHashMap<Arc<str>, ActorRef<AorMessage>>,
     names: FxHashMap<ActorId, Arc<str>>,
     /// The table revision and cluster version when registrations were last checked for removed users and changed
     /// passwords.
-    judged: Option<(u64, u64)>,
+    checked_versions: Option<(u64, u64)>,
     /// The number of expiry sweeps so far.
     round: usize,
 }
@@ -88,9 +88,9 @@ impl Actor for AorSupervisor {
         Ok(AorSupervisorState {
             registrar,
             index,
-            awake: FxHashMap::default(),
+            running_actors: FxHashMap::default(),
             names: FxHashMap::default(),
-            judged: None,
+            checked_versions: None,
             round: 0,
         })
     }
@@ -103,23 +103,24 @@ impl Actor for AorSupervisor {
     ) -> Result<(), ActorProcessingErr> {
         match ask {
             AorSupervisorMessage::Sweep => {
-                let (registrar, now) = (&state.registrar, supervise::now());
+                let registrar = &state.registrar;
+                let now = supervise::now();
                 registrar.failed_edges.postpone_expiries(registrar, state.index);
-                registrar.contacts.expire(state.index, AOR_SUPERVISOR_COUNT, now, |shard| {
-                    registrar.cluster.acts_for(shard, now.mono)
+                registrar.contacts.drop_expired(state.index, AOR_SUPERVISOR_COUNT, now, |shard| {
+                    registrar.cluster.may_serve_shard(shard, now.mono)
                 });
-                state.revoke();
-                keepalive::send(&state.registrar, state.index, state.round);
+                state.revoke_invalid_registrations();
+                keepalive::send_due_keepalives(&state.registrar, state.index, state.round);
                 state.round += 1;
             }
             AorSupervisorMessage::Register(registering) => {
-                state.deliver(&myself, Arc::clone(&registering.aor), AorMessage::Register(registering))?
+                state.deliver_to_aor_actor(&myself, Arc::clone(&registering.aor), AorMessage::Register(registering))?
             }
             AorSupervisorMessage::Unregister(aor, reply) => {
-                state.deliver(&myself, aor, AorMessage::Unregister(reply))?
+                state.deliver_to_aor_actor(&myself, aor, AorMessage::Unregister(reply))?
             }
             AorSupervisorMessage::Closed(aor, edge, connection) => {
-                state.deliver(&myself, aor, AorMessage::Closed(edge, connection))?
+                state.deliver_to_aor_actor(&myself, aor, AorMessage::Closed(edge, connection))?
             }
         }
         Ok(())
@@ -142,9 +143,9 @@ impl Actor for AorSupervisor {
             SupervisionEvent::ActorStarted(_) | SupervisionEvent::ProcessGroupChanged(_) => return Ok(()),
         };
         if let Some(name) = state.names.remove(&who.get_id())
-            && state.awake.get(&name).is_some_and(|actor| actor.get_id() == who.get_id())
+            && state.running_actors.get(&name).is_some_and(|actor| actor.get_id() == who.get_id())
         {
-            state.awake.remove(&name);
+            state.running_actors.remove(&name);
         }
         Ok(())
     }
@@ -153,36 +154,39 @@ impl Actor for AorSupervisor {
 impl AorSupervisorState {
     /// Revokes registrations whose SIP user, trunk or password is gone. This is only needed after a table change or a
     /// shard move.
-    fn revoke(&mut self) {
-        let (registrar, now) = (&self.registrar, supervise::now());
-        let (view, cluster) = (registrar.contexts.tables.view(), registrar.cluster.replicated().version);
-        if self.judged.replace((view.revision, cluster)) == Some((view.revision, cluster)) {
+    fn revoke_invalid_registrations(&mut self) {
+        let registrar = &self.registrar;
+        let now = supervise::now();
+        let view = registrar.contexts.tables.view();
+        let cluster = registrar.cluster.replicated_state().version;
+        if self.checked_versions.replace((view.revision, cluster)) == Some((view.revision, cluster)) {
             return;
         }
-        for name in
-            registrar.contacts.revoked(self.index, AOR_SUPERVISOR_COUNT, |name, grant| grant::holds(&view, name, grant))
+        for name in registrar
+            .contacts
+            .list_revoked(self.index, AOR_SUPERVISOR_COUNT, |name, grant| grant::is_still_valid(&view, name, grant))
         {
-            if !registrar.cluster.acts_for(shard_of(&name), now.mono) {
+            if !registrar.cluster.may_serve_shard(shard_of(&name), now.mono) {
                 // The owner revokes it; this node checks again if it becomes the owner.
                 continue;
             }
-            let mut aor = registrar.contacts.wake(&name, now);
-            let before = distributed::edges(&aor);
-            aor.retain_grants(&grant::valid(&view, &name));
+            let mut aor = registrar.contacts.load_bindings(&name, now);
+            let before = distributed::edge_nodes(&aor);
+            aor.retain_grants(&grant::valid_credential_hashes(&view, &name));
             // The row exists already, so there is room for it.
-            let _ = registrar.contacts.store(&aor, distributed::turn(&registrar.cluster, &name), now);
-            registrar.contacts.lacks_copy(&name);
+            let _ = registrar.contacts.store_bindings(&aor, distributed::write_epoch(&registrar.cluster, &name), now);
+            registrar.contacts.note_missing_standby_copy(&name);
             distributed::notify_edges(registrar, &aor, &before);
         }
     }
 
-    fn deliver(
+    fn deliver_to_aor_actor(
         &mut self,
         myself: &ActorRef<AorSupervisorMessage>,
         name: Arc<str>,
         mut act: AorMessage,
     ) -> Result<(), ActorProcessingErr> {
-        if let Some(awake) = self.awake.get(&name) {
+        if let Some(awake) = self.running_actors.get(&name) {
             // An actor that has just stopped rejects the message, so start another.
             match awake.send_message(act) {
                 Ok(()) => return Ok(()),
@@ -190,7 +194,7 @@ impl AorSupervisorState {
                 Err(_) => return Ok(()),
             }
         }
-        if self.awake.len() >= MAX_AOR_ACTORS && matches!(act, AorMessage::Register(_)) {
+        if self.running_actors.len() >= MAX_AOR_ACTORS && matches!(act, AorMessage::Register(_)) {
             metrics::counter!("tandem_queue_full_total", "queue" => "registrations").increment(1);
             return Ok(());
         }
@@ -198,7 +202,7 @@ impl AorSupervisorState {
         let (actor, _) = ActorRuntime::spawn_linked_instant(None, AorActor, arguments, myself.get_cell())?;
         self.names.insert(actor.get_id(), Arc::clone(&name));
         actor.cast(act)?;
-        self.awake.insert(name, actor);
+        self.running_actors.insert(name, actor);
         Ok(())
     }
 }

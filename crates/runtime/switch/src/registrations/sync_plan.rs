@@ -23,10 +23,10 @@ pub(super) struct RegistrationSyncPlan {
     seen: Option<(u64, NodeId)>,
     shards: Vec<ShardRole>,
     /// The nodes whose registrations are still to be fetched, each with the shards to fetch.
-    ask: BTreeMap<NodeId, PendingAorFetch>,
+    pending_fetches: BTreeMap<NodeId, PendingAorFetch>,
     /// The standbys that still need a full copy of some shards' registrations, each with those shards.
-    copy: BTreeMap<NodeId, BTreeSet<u16>>,
-    looked: Instant,
+    pending_copies: BTreeMap<NodeId, BTreeSet<u16>>,
+    last_maintenance: Instant,
 }
 
 /// This node's role for one shard at the last check.
@@ -34,9 +34,9 @@ pub(super) struct RegistrationSyncPlan {
 struct ShardRole {
     /// The epoch (ownership period) in which this node owns the shard; 0 if it does not own it.
     epoch: u32,
-    backup: Option<NodeId>,
+    standby: Option<NodeId>,
     /// Since when this node has been neither the shard's owner nor its standby.
-    left: Option<Instant>,
+    without_role_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -48,8 +48,8 @@ struct PendingAorFetch {
 /// The transfers of registrations that can start now, by node to fetch from or copy to.
 #[derive(Default, Debug, PartialEq, Eq)]
 pub(super) struct ReadyAorTransfers {
-    pub(super) ask: BTreeMap<NodeId, Vec<u16>>,
-    pub(super) copy: BTreeMap<NodeId, Vec<u16>>,
+    pub(super) fetches: BTreeMap<NodeId, Vec<u16>>,
+    pub(super) copies: BTreeMap<NodeId, Vec<u16>>,
 }
 
 impl Default for RegistrationSyncPlan {
@@ -57,9 +57,9 @@ impl Default for RegistrationSyncPlan {
         Self {
             seen: None,
             shards: vec![ShardRole::default(); usize::from(SHARD_COUNT)],
-            ask: BTreeMap::new(),
-            copy: BTreeMap::new(),
-            looked: Instant::default(),
+            pending_fetches: BTreeMap::new(),
+            pending_copies: BTreeMap::new(),
+            last_maintenance: Instant::default(),
         }
     }
 }
@@ -68,7 +68,7 @@ impl RegistrationSyncPlan {
     /// Updates the pending transfers from the current shard placement, and returns whether anything may have changed. A
     /// new owner fetches from all nodes, because if the owner died before the next one had the registrations, only a
     /// former standby may have them.
-    pub(super) fn see(&mut self, cluster: &Cluster, me: NodeId, now: Instant) -> bool {
+    pub(super) fn follow_placement(&mut self, cluster: &Cluster, me: NodeId, now: Instant) -> bool {
         if self.seen.replace((cluster.version, me)) == Some((cluster.version, me)) {
             return false;
         }
@@ -79,94 +79,104 @@ impl RegistrationSyncPlan {
             .map(|member| member.id)
             .collect();
         let is_ours = |shard: &u16| cluster.shard(*shard).owner == Some(me);
-        self.ask.values_mut().for_each(|waiting| waiting.shards.retain(is_ours));
-        self.copy.iter_mut().for_each(|(node, shards)| {
+        self.pending_fetches.values_mut().for_each(|waiting| waiting.shards.retain(is_ours));
+        self.pending_copies.iter_mut().for_each(|(node, shards)| {
             shards.retain(|shard| is_ours(shard) && cluster.shard(*shard).backup == Some(*node));
         });
         for number in 0..SHARD_COUNT {
-            let (shard, before) = (cluster.shard(number), self.shards[usize::from(number)]);
+            let shard = cluster.shard(number);
+            let before = self.shards[usize::from(number)];
             let epoch = if is_ours(&number) { shard.epoch } else { 0 };
             let has_come = epoch != 0 && epoch != before.epoch;
             if has_come {
-                others.iter().for_each(|node| self.await_from(*node, number, now));
+                others.iter().for_each(|node| self.await_shard_from(*node, number, now));
             }
-            if let Some(backup) = shard.backup.filter(|_| epoch != 0 && (has_come || shard.backup != before.backup)) {
-                self.copy.entry(backup).or_default().insert(number);
+            if let Some(backup) = shard.backup
+                && epoch != 0
+                && (has_come || shard.backup != before.standby)
+            {
+                self.pending_copies.entry(backup).or_default().insert(number);
             }
             let keeps = epoch != 0 || shard.backup == Some(me);
-            let left = (!keeps).then(|| before.left.unwrap_or(now));
-            self.shards[usize::from(number)] = ShardRole { epoch, backup: shard.backup, left };
+            let without_role_since = (!keeps).then(|| before.without_role_since.unwrap_or(now));
+            self.shards[usize::from(number)] = ShardRole { epoch, standby: shard.backup, without_role_since };
         }
         true
     }
 
     /// Whether it is time to drop the registrations of moved shards and update the metrics again. If so, restarts the
     /// interval.
-    pub(super) fn is_time(&mut self, now: Instant) -> bool {
-        let is_time = now.since(self.looked) >= MOVED_AOR_CLEANUP_INTERVAL;
+    pub(super) fn take_maintenance_turn(&mut self, now: Instant) -> bool {
+        let is_time = now.since(self.last_maintenance) >= MOVED_AOR_CLEANUP_INTERVAL;
         if is_time {
-            self.looked = now;
+            self.last_maintenance = now;
         }
         is_time
     }
 
-    fn await_from(&mut self, node: NodeId, shard: u16, now: Instant) {
-        let waiting = self.ask.entry(node).or_insert_with(|| PendingAorFetch { since: now, shards: BTreeSet::new() });
+    fn await_shard_from(&mut self, node: NodeId, shard: u16, now: Instant) {
+        let waiting =
+            self.pending_fetches.entry(node).or_insert_with(|| PendingAorFetch { since: now, shards: BTreeSet::new() });
         waiting.since = now;
         waiting.shards.insert(shard);
     }
 
     /// Stops waiting for nodes that are gone or have been unreachable too long. Returns whether there were any.
-    pub(super) fn give_up(&mut self, cluster: &Cluster, is_up: impl Fn(NodeId) -> bool, now: Instant) -> bool {
-        let before = self.ask.len();
-        self.ask.retain(|node, waiting| {
+    pub(super) fn stop_waiting_for_gone_nodes(
+        &mut self,
+        cluster: &Cluster,
+        is_up: impl Fn(NodeId) -> bool,
+        now: Instant,
+    ) -> bool {
+        let before = self.pending_fetches.len();
+        self.pending_fetches.retain(|node, waiting| {
             let incarnations = cluster.member(*node).is_some_and(|member| member.liveness != Liveness::Fenced);
             !waiting.shards.is_empty()
                 && (is_up(*node) || incarnations && now.since(waiting.since) < AOR_FETCH_UNREACHABLE_TIMEOUT)
         });
-        self.copy.retain(|_, shards| !shards.is_empty());
-        self.ask.len() < before
+        self.pending_copies.retain(|_, shards| !shards.is_empty());
+        self.pending_fetches.len() < before
     }
 
     /// The transfers of registrations that can start now, because the other node is up.
-    pub(super) fn todo(&self, is_up: impl Fn(NodeId) -> bool) -> ReadyAorTransfers {
+    pub(super) fn ready_transfers(&self, is_up: impl Fn(NodeId) -> bool) -> ReadyAorTransfers {
         let now = |(node, shards): (&NodeId, &BTreeSet<u16>)| {
             (is_up(*node) && !shards.is_empty()).then(|| (*node, shards.iter().copied().collect()))
         };
         ReadyAorTransfers {
-            ask: self.ask.iter().filter_map(|(node, waiting)| now((node, &waiting.shards))).collect(),
-            copy: self.copy.iter().filter_map(now).collect(),
+            fetches: self.pending_fetches.iter().filter_map(|(node, waiting)| now((node, &waiting.shards))).collect(),
+            copies: self.pending_copies.iter().filter_map(now).collect(),
         }
     }
 
     /// Records that a node's registrations in these shards have been fetched. The shards in `news` changed and must be
     /// copied to their standbys.
     pub(super) fn mark_fetched(&mut self, node: NodeId, shards: &[u16], news: &BTreeSet<u16>, cluster: &Cluster) {
-        if let Some(waiting) = self.ask.get_mut(&node) {
+        if let Some(waiting) = self.pending_fetches.get_mut(&node) {
             waiting.shards.retain(|shard| !shards.contains(shard));
         }
         for shard in news {
             if let Some(backup) = cluster.shard(*shard).backup {
-                self.copy.entry(backup).or_default().insert(*shard);
+                self.pending_copies.entry(backup).or_default().insert(*shard);
             }
         }
     }
 
     /// Records that a copy of these shards' registrations to a standby is starting.
-    pub(super) fn copies(&mut self, node: NodeId, shards: &[u16]) {
-        if let Some(lacks) = self.copy.get_mut(&node) {
+    pub(super) fn note_copy_started(&mut self, node: NodeId, shards: &[u16]) {
+        if let Some(lacks) = self.pending_copies.get_mut(&node) {
             lacks.retain(|shard| !shards.contains(shard));
         }
     }
 
     /// Records that copying these shards' registrations to a standby failed.
-    pub(super) fn has_no_copy(&mut self, node: NodeId, shards: &[u16]) {
-        self.copy.entry(node).or_default().extend(shards);
+    pub(super) fn note_copy_failed(&mut self, node: NodeId, shards: &[u16]) {
+        self.pending_copies.entry(node).or_default().extend(shards);
     }
 
     /// This node's shards whose registrations have been fetched from all nodes, with their epochs.
-    pub(super) fn whole(&self) -> impl Iterator<Item = (u16, u32)> + '_ {
-        let awaited = |shard: &u16| self.ask.values().any(|waiting| waiting.shards.contains(shard));
+    pub(super) fn fetched_shards(&self) -> impl Iterator<Item = (u16, u32)> + '_ {
+        let awaited = |shard: &u16| self.pending_fetches.values().any(|waiting| waiting.shards.contains(shard));
         let ours = (0..SHARD_COUNT)
             .map(|shard| (shard, self.shards[usize::from(shard)].epoch))
             .filter(|(_, epoch)| *epoch != 0);
@@ -175,8 +185,8 @@ impl RegistrationSyncPlan {
 
     /// Restarts a shard's retention time when rows for it arrive; the sender may already know that this node is its new
     /// standby.
-    pub(super) fn comes(&mut self, shard: u16, now: Instant) {
-        if let Some(left) = &mut self.shards[usize::from(shard)].left {
+    pub(super) fn note_rows_received(&mut self, shard: u16, now: Instant) {
+        if let Some(left) = &mut self.shards[usize::from(shard)].without_role_since {
             *left = now;
         }
     }
@@ -184,14 +194,14 @@ impl RegistrationSyncPlan {
     /// The shards whose registrations should be dropped because the shards moved away long ago. Each is returned
     /// periodically, since registrations may still arrive. A node without a lease drops nothing, because its phones may
     /// reach no other node; the retention time restarts when it reconnects.
-    pub(super) fn forgets(&mut self, now: Instant, is_leased: bool) -> impl Iterator<Item = u16> {
+    pub(super) fn shards_to_drop(&mut self, now: Instant, is_leased: bool) -> impl Iterator<Item = u16> {
         (0..SHARD_COUNT).zip(&mut self.shards).filter_map(move |(number, shard)| {
             if !is_leased {
-                shard.left = shard.left.map(|_| now);
+                shard.without_role_since = shard.without_role_since.map(|_| now);
             }
-            let since = shard.left.filter(|left| now.since(*left) >= MOVED_SHARD_AOR_RETENTION)?;
+            let since = shard.without_role_since.filter(|left| now.since(*left) >= MOVED_SHARD_AOR_RETENTION)?;
             // Check again later, because rows may arrive late.
-            shard.left = Some(since + MOVED_SHARD_AOR_RETENTION);
+            shard.without_role_since = Some(since + MOVED_SHARD_AOR_RETENTION);
             Some(number)
         })
     }

@@ -54,7 +54,7 @@ async fn node(folder: &std::path::Path) -> (Node, SocketAddr) {
     };
     let node = Node::start(options).await.expect("starts");
     apply(&node, TABLES, false).await;
-    let address = node.parts().transports.locals()[0].1;
+    let address = node.components().transports.locals()[0].1;
     (node, address)
 }
 
@@ -107,24 +107,28 @@ async fn a_killed_actor_loses_nothing() {
     let contact = "<sip:alice@127.0.74.2:5070>";
     assert_eq!(register(&phone, address, 1, Some(contact)).await.len(), 1);
     let mut actors = Vec::new();
-    awake(&node.root(), &mut actors);
+    awake(&node.root_supervisor(), &mut actors);
     assert_eq!(actors.len(), 1, "one phone, one actor");
     actors[0].kill();
     let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let mut left = Vec::new();
-        awake(&node.root(), &mut left);
+        awake(&node.root_supervisor(), &mut left);
         if left.is_empty() {
             break;
         }
         assert!(Instant::now() < deadline, "it does not die");
         sleep(Duration::from_millis(10)).await;
     }
-    assert_eq!(node.parts().contacts.hops("sip:alice@user.invalid", supervise::now()).len(), 1, "calls still find her");
+    assert_eq!(
+        node.components().contacts.next_hops("sip:alice@user.invalid", supervise::now()).len(),
+        1,
+        "calls still find her"
+    );
     let contacts = register(&phone, address, 3, None).await;
     assert!(contacts.len() == 1 && contacts[0].starts_with(contact), "{contacts:?}");
     assert_eq!(register(&phone, address, 5, Some(&format!("{contact};expires=0"))).await.len(), 0);
-    assert!(node.parts().contacts.is_empty());
+    assert!(node.components().contacts.is_empty());
     node.stop(Duration::ZERO).await;
 }
 
@@ -132,12 +136,12 @@ async fn apply(node: &Node, text: &str, prune: bool) {
     let files = [(PathBuf::from("test.toml"), text.to_owned())];
     let document = schema::Document::parse(&files).expect("valid");
     let apply = raft_store::DocumentApplyOptions { prune, ..raft_store::DocumentApplyOptions::default() };
-    node.parts().tables.apply(document, apply).await.expect("applied");
+    node.components().tables.apply(document, apply).await.expect("applied");
 }
 
 async fn ends(node: &Node) {
     let deadline = Instant::now() + TEST_TIMEOUT;
-    while !node.parts().contacts.is_empty() {
+    while !node.components().contacts.is_empty() {
         assert!(Instant::now() < deadline, "the registration stays");
         sleep(Duration::from_millis(10)).await;
     }
@@ -148,21 +152,26 @@ async fn a_registration_ends_with_the_password_or_the_line_that_allowed_it() {
     let folder = tempfile::tempdir().expect("a folder");
     let (node, address) = node(folder.path()).await;
     let phone = UdpSocket::bind("127.0.74.2:0").await.expect("a port");
-    let (registrar, contact) = (&node.registrations().registrar, Some("<sip:alice@127.0.74.2:5070>"));
+    let registrar = &node.registrations().registrar;
+    let contact = Some("<sip:alice@127.0.74.2:5070>");
     register(&phone, address, 1, contact).await;
     apply(&node, "[[account]]\nname = \"other\"\ncurrency = \"EUR\"\n", false).await;
     assert_eq!(
-        distributed::known(registrar, ALICE).map(|hops| hops.len()),
+        distributed::local_next_hops(registrar, ALICE).map(|hops| hops.len()),
         Some(1),
         "another change is nothing to her"
     );
     apply(&node, &TABLES.replace("s3cret", "another"), false).await;
-    assert_eq!(distributed::known(registrar, ALICE).map(|hops| hops.len()), Some(0), "nobody is called from now on");
+    assert_eq!(
+        distributed::local_next_hops(registrar, ALICE).map(|hops| hops.len()),
+        Some(0),
+        "nobody is called from now on"
+    );
     ends(&node).await;
     apply(&node, TABLES, false).await;
     register(&phone, address, 3, contact).await;
     apply(&node, &TABLES.replace("alice", "bob"), true).await;
-    assert_eq!(distributed::known(registrar, ALICE).map(|hops| hops.len()), Some(0));
+    assert_eq!(distributed::local_next_hops(registrar, ALICE).map(|hops| hops.len()), Some(0));
     ends(&node).await;
     node.stop(Duration::ZERO).await;
 }
@@ -204,23 +213,25 @@ fn bound_over(edge: NodeId, name: &str, uri: &str, now: Now) -> Aor {
 fn expired_binding_is_neither_called_nor_counted() {
     let contacts = RegisteredContacts::default();
     let now = supervise::now();
-    contacts.store(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
-    assert_eq!((contacts.len(), contacts.hops("sip:a@user.invalid", now).len()), (1, 1));
+    contacts.store_bindings(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
+    assert_eq!((contacts.len(), contacts.next_hops("sip:a@user.invalid", now).len()), (1, 1));
     let later = Now { mono: now.mono + Duration::from_secs(61), wall: Wall(now.wall.0 + 61_000) };
-    assert!(contacts.hops("sip:a@user.invalid", later).is_empty(), "even before anything was swept");
-    assert!(contacts.list(None, 10, later, |_| true).iter().all(|one| one.bindings.is_empty()));
-    (0..AOR_SUPERVISOR_COUNT).for_each(|share| contacts.expire(share, AOR_SUPERVISOR_COUNT, later, |_| true));
+    assert!(contacts.next_hops("sip:a@user.invalid", later).is_empty(), "even before anything was swept");
+    assert!(contacts.list_aors(None, 10, later, |_| true).iter().all(|one| one.bindings.is_empty()));
+    (0..AOR_SUPERVISOR_COUNT).for_each(|share| contacts.drop_expired(share, AOR_SUPERVISOR_COUNT, later, |_| true));
     assert_eq!(contacts.len(), 0);
 }
 
 #[test]
 fn addresses_are_listed_by_name_and_page_by_page() {
-    let (contacts, now) = (RegisteredContacts::default(), supervise::now());
+    let contacts = RegisteredContacts::default();
+    let now = supervise::now();
     let names: Vec<String> = (0..25).map(|number| format!("sip:u{number:02}@user.invalid")).collect();
-    names.iter().rev().for_each(|name| contacts.store(&bound(name, now), FIRST_EPOCH, now).expect("room"));
-    let (mut seen, mut after) = (Vec::new(), None::<Arc<str>>);
+    names.iter().rev().for_each(|name| contacts.store_bindings(&bound(name, now), FIRST_EPOCH, now).expect("room"));
+    let mut seen = Vec::new();
+    let mut after = None::<Arc<str>>;
     loop {
-        let page = contacts.list(after.as_deref(), 10, now, |_| true);
+        let page = contacts.list_aors(after.as_deref(), 10, now, |_| true);
         assert!(page.iter().all(|one| one.bindings.len() == 1));
         seen.extend(page.iter().map(|one| one.aor.to_string()));
         after = page.last().map(|one| Arc::clone(&one.aor));
@@ -230,122 +241,133 @@ fn addresses_are_listed_by_name_and_page_by_page() {
     }
     assert_eq!(seen, names, "each once, in order");
     let ours = |shard| shard == placement::shard_of(&names[7]);
-    assert!(contacts.list(None, 10, now, ours).iter().any(|one| *one.aor == *names[7]));
-    assert!(contacts.list(None, 10, now, |_| false).is_empty());
-    assert_eq!((contacts.count(|_| true), contacts.count(|_| false)), (25, 0));
-    assert!((1..25).contains(&contacts.count(ours)));
-    assert!(contacts.list(None, 0, now, |_| true).is_empty());
+    assert!(contacts.list_aors(None, 10, now, ours).iter().any(|one| *one.aor == *names[7]));
+    assert!(contacts.list_aors(None, 10, now, |_| false).is_empty());
+    assert_eq!((contacts.count_aors(|_| true), contacts.count_aors(|_| false)), (25, 0));
+    assert!((1..25).contains(&contacts.count_aors(ours)));
+    assert!(contacts.list_aors(None, 0, now, |_| true).is_empty());
 }
 
 #[test]
 fn wall_clock_jump_does_not_change_registration_expiry() {
     let contacts = RegisteredContacts::default();
     let now = supervise::now();
-    contacts.store(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
+    contacts.store_bindings(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
     for wall in [now.wall.0 + 3_600_000, now.wall.0 - 3_600_000] {
         let jumped = Now { mono: now.mono + Duration::from_secs(59), wall: Wall(wall) };
-        assert_eq!(contacts.hops("sip:a@user.invalid", jumped).len(), 1);
+        assert_eq!(contacts.next_hops("sip:a@user.invalid", jumped).len(), 1);
         let over = Now { mono: now.mono + Duration::from_secs(61), wall: Wall(wall) };
-        assert!(contacts.hops("sip:a@user.invalid", over).is_empty());
+        assert!(contacts.next_hops("sip:a@user.invalid", over).is_empty());
     }
 }
 
 /// Two nodes whose clocks have nothing in common.
 #[test]
 fn replica_keeps_the_remaining_expiry_on_another_nodes_clock() {
-    let (owner, backup) = (RegisteredContacts::default(), RegisteredContacts::default());
+    let owner = RegisteredContacts::default();
+    let backup = RegisteredContacts::default();
     let now = supervise::now();
-    owner.store(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
+    owner.store_bindings(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
     let sent = Now { mono: now.mono + Duration::from_secs(20), wall: now.wall };
-    let copies = owner.copies(["sip:a@user.invalid"], sent);
+    let copies = owner.export_replicas(["sip:a@user.invalid"], sent);
     let there = Now { mono: now.mono + Duration::from_secs(7_200), wall: Wall(1_000) };
-    backup.adopt(&copies, there).expect("room");
+    backup.merge_replicas(&copies, there).expect("room");
     let after = |seconds| Now { mono: there.mono + Duration::from_secs(seconds), ..there };
-    assert_eq!(backup.hops("sip:a@user.invalid", after(39)).len(), 1, "twenty of sixty seconds had passed");
-    assert!(backup.hops("sip:a@user.invalid", after(41)).is_empty());
-    assert_eq!(backup.page(&[placement::shard_of("sip:a@user.invalid")], None, there).rows.len(), 1);
-    assert!(backup.page(&[], None, there).rows.is_empty());
+    assert_eq!(backup.next_hops("sip:a@user.invalid", after(39)).len(), 1, "twenty of sixty seconds had passed");
+    assert!(backup.next_hops("sip:a@user.invalid", after(41)).is_empty());
+    assert_eq!(backup.export_page(&[placement::shard_of("sip:a@user.invalid")], None, there).rows.len(), 1);
+    assert!(backup.export_page(&[], None, there).rows.is_empty());
 }
 
 const ALICE: &str = "sip:alice@user.invalid";
 
 fn contact_in(contacts: &RegisteredContacts, now: Now) -> Option<String> {
-    contacts.list(None, 10, now, |_| true).first()?.bindings.first().map(|binding| binding.contact.clone())
+    contacts.list_aors(None, 10, now, |_| true).first()?.bindings.first().map(|binding| binding.contact.clone())
 }
 
 /// A shard that went to another node and came back: what stayed behind is older than what the other node has.
 #[test]
 fn the_last_write_wins_in_any_arrival_order() {
     let now = supervise::now();
-    let (former, later, next) =
-        (RegisteredContacts::default(), RegisteredContacts::default(), RegisteredContacts::default());
-    former.store(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST_EPOCH, now).expect("room");
-    later.adopt(&former.copies([ALICE], now), now).expect("room");
-    later.store(&bound_at(ALICE, "sip:new@127.0.74.3", now), SECOND_EPOCH, now).expect("room");
-    next.adopt(&former.copies([ALICE], now), now).expect("room");
-    next.adopt(&later.copies([ALICE], now), now).expect("room");
-    assert!(next.adopt(&former.copies([ALICE], now), now).expect("room").is_empty(), "nothing new");
+    let former = RegisteredContacts::default();
+    let later = RegisteredContacts::default();
+    let next = RegisteredContacts::default();
+    former.store_bindings(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST_EPOCH, now).expect("room");
+    later.merge_replicas(&former.export_replicas([ALICE], now), now).expect("room");
+    later.store_bindings(&bound_at(ALICE, "sip:new@127.0.74.3", now), SECOND_EPOCH, now).expect("room");
+    next.merge_replicas(&former.export_replicas([ALICE], now), now).expect("room");
+    next.merge_replicas(&later.export_replicas([ALICE], now), now).expect("room");
+    assert!(next.merge_replicas(&former.export_replicas([ALICE], now), now).expect("room").is_empty(), "nothing new");
     assert_eq!(contact_in(&next, now).as_deref(), Some("sip:new@127.0.74.3"));
-    former.adopt(&later.page(&[shard_of(ALICE)], None, now), now).expect("room");
+    former.merge_replicas(&later.export_page(&[shard_of(ALICE)], None, now), now).expect("room");
     assert_eq!(contact_in(&former, now).as_deref(), Some("sip:new@127.0.74.3"), "its own is older");
 }
 
 #[test]
 fn older_replica_does_not_revive_a_removed_binding() {
     let now = supervise::now();
-    let (former, owner, next) =
-        (RegisteredContacts::default(), RegisteredContacts::default(), RegisteredContacts::default());
-    owner.store(&bound(ALICE, now), FIRST_EPOCH, now).expect("room");
-    former.adopt(&owner.copies([ALICE], now), now).expect("room");
-    owner.store(&Aor::new(ALICE), FIRST_EPOCH, now).expect("room");
+    let former = RegisteredContacts::default();
+    let owner = RegisteredContacts::default();
+    let next = RegisteredContacts::default();
+    owner.store_bindings(&bound(ALICE, now), FIRST_EPOCH, now).expect("room");
+    former.merge_replicas(&owner.export_replicas([ALICE], now), now).expect("room");
+    owner.store_bindings(&Aor::new(ALICE), FIRST_EPOCH, now).expect("room");
     assert!(owner.is_empty());
-    let page = owner.page(&[shard_of(ALICE)], None, now);
-    next.adopt(&page, now).expect("room");
-    next.adopt(&former.copies([ALICE], now), now).expect("room");
-    assert!(next.is_empty() && next.hops(ALICE, now).is_empty(), "she has unregistered since");
+    let page = owner.export_page(&[shard_of(ALICE)], None, now);
+    next.merge_replicas(&page, now).expect("room");
+    next.merge_replicas(&former.export_replicas([ALICE], now), now).expect("room");
+    assert!(next.is_empty() && next.next_hops(ALICE, now).is_empty(), "she has unregistered since");
 }
 
 /// A node that restarts in the same epoch has forgotten its earlier writes.
 #[test]
 fn a_second_incarnation_writes_later_than_the_first() {
     let now = supervise::now();
-    let (first, second) = (RegisteredContacts::default(), RegisteredContacts::default());
-    (0..5).for_each(|_| first.store(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST_EPOCH, now).expect("room"));
+    let first = RegisteredContacts::default();
+    let second = RegisteredContacts::default();
+    (0..5).for_each(|_| {
+        first.store_bindings(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST_EPOCH, now).expect("room")
+    });
     let again = AorWriteEpoch { incarnation: 2, ..FIRST_EPOCH };
-    second.store(&bound_at(ALICE, "sip:new@127.0.74.3", now), again, now).expect("room");
-    second.adopt(&first.copies([ALICE], now), now).expect("room");
+    second.store_bindings(&bound_at(ALICE, "sip:new@127.0.74.3", now), again, now).expect("room");
+    second.merge_replicas(&first.export_replicas([ALICE], now), now).expect("room");
     assert_eq!(contact_in(&second, now).as_deref(), Some("sip:new@127.0.74.3"));
 }
 
 /// The node may be the only one that its phones have left one day.
 #[test]
 fn dropping_a_shard_keeps_only_phones_registered_through_this_node() {
-    let (contacts, now, shard) = (RegisteredContacts::default(), supervise::now(), shard_of(ALICE));
+    let contacts = RegisteredContacts::default();
+    let now = supervise::now();
+    let shard = shard_of(ALICE);
     let mut beside = (0..).map(|number| format!("sip:u{number}@user.invalid")).filter(|name| shard_of(name) == shard);
     let [other, former] = [(); 2].map(|()| beside.next().expect("there are more names than shards"));
     for (edge, name) in [(3, ALICE), (2, &*other), (3, &*former)] {
-        contacts.store(&bound_over(edge, name, "sip:a@127.0.74.3", now), FIRST_EPOCH, now).expect("room");
+        contacts.store_bindings(&bound_over(edge, name, "sip:a@127.0.74.3", now), FIRST_EPOCH, now).expect("room");
     }
     let moved = bound_over(2, &former, "sip:a@127.0.74.3", now);
-    contacts.store(&moved, FIRST_EPOCH, now).expect("room");
-    let held = || [ALICE, &other, &former].map(|name| contacts.hops(name, now).len());
-    contacts.forget(shard, 3);
+    contacts.store_bindings(&moved, FIRST_EPOCH, now).expect("room");
+    let held = || [ALICE, &other, &former].map(|name| contacts.next_hops(name, now).len());
+    contacts.drop_shard(shard, 3);
     assert_eq!(held(), [1, 0, 0]);
-    let copies = contacts.copies([ALICE], now);
+    let copies = contacts.export_replicas([ALICE], now);
     assert!(copies.stamps[0] > ::registrar::VersionStamp::default(), "which writing it is stays known");
-    contacts.forget(shard, 2);
+    contacts.drop_shard(shard, 2);
     assert_eq!((held(), contacts.len()), ([0; 3], 0));
 }
 
 #[test]
 fn pages_hold_every_row_of_the_shards_once_and_no_other() {
-    let (contacts, now) = (RegisteredContacts::default(), supervise::now());
+    let contacts = RegisteredContacts::default();
+    let now = supervise::now();
     let names: Vec<String> = (0..3000).map(|number| format!("sip:u{number}@user.invalid")).collect();
-    names.iter().for_each(|name| contacts.store(&bound(name, now), FIRST_EPOCH, now).expect("room"));
+    names.iter().for_each(|name| contacts.store_bindings(&bound(name, now), FIRST_EPOCH, now).expect("room"));
     let shards: Vec<u16> = (0..placement::SHARD_COUNT).filter(|shard| shard % 3 == 0).collect();
-    let (mut seen, mut after, mut pages) = (Vec::new(), None::<Box<str>>, 0);
+    let mut seen = Vec::new();
+    let mut after = None::<Box<str>>;
+    let mut pages = 0;
     loop {
-        let page = contacts.page(&shards, after.as_deref(), now);
+        let page = contacts.export_page(&shards, after.as_deref(), now);
         assert!(
             page.clone().encode(proto::BodyEncoding::Protobuf).len() < mesh::MAX_BODY_BYTES / 2,
             "a page fits into a parcel"
@@ -372,28 +394,31 @@ fn rows_without_versions_from_an_older_node_are_accepted() {
         rows: Vec<(Box<str>, Option<::registrar::Row>)>,
         more: bool,
     }
-    let (now, here) = (supervise::now(), RegisteredContacts::default());
+    let now = supervise::now();
+    let calls = RegisteredContacts::default();
     for uri in ["sip:old@127.0.74.3", "sip:new@127.0.74.3"] {
         let there = RegisteredContacts::default();
-        there.store(&bound_at(ALICE, uri, now), FIRST_EPOCH, now).expect("room");
-        let copies = there.copies([ALICE], now);
+        there.store_bindings(&bound_at(ALICE, uri, now), FIRST_EPOCH, now).expect("room");
+        let copies = there.export_replicas([ALICE], now);
         let before: Before = proto::legacy::binary::decode(&copies.clone().encode(proto::BodyEncoding::Legacy))
             .expect("it reads what it knows");
         assert_eq!(before.rows.len(), 1);
         let copies = AorReplicas::decode(&proto::legacy::binary::encode(&before)).expect("it is read");
-        here.adopt(&copies, now).expect("room");
-        assert_eq!(contact_in(&here, now).as_deref(), Some(uri), "each is taken");
+        calls.merge_replicas(&copies, now).expect("room");
+        assert_eq!(contact_in(&calls, now).as_deref(), Some(uri), "each is taken");
     }
 }
 
 #[test]
 fn a_row_that_cannot_be_read_keeps_no_other_out() {
-    let (now, there, here) = (supervise::now(), RegisteredContacts::default(), RegisteredContacts::default());
+    let now = supervise::now();
+    let there = RegisteredContacts::default();
+    let calls = RegisteredContacts::default();
     let names = ["sip:a@user.invalid", "sip:b@user.invalid"];
-    names.iter().for_each(|name| there.store(&bound(name, now), FIRST_EPOCH, now).expect("room"));
-    let mut copies = there.copies(names, now);
+    names.iter().for_each(|name| there.store_bindings(&bound(name, now), FIRST_EPOCH, now).expect("room"));
+    let mut copies = there.export_replicas(names, now);
     let damaged = postcard::to_allocvec(&(Wall(u64::MAX), vec![0xff_u8; 3])).expect("written");
     copies.rows[0].1 = Some(postcard::from_bytes(&damaged).expect("a row of three bytes"));
-    assert!(here.adopt(&copies, now).is_err(), "it is said");
-    assert_eq!((here.hops(names[0], now).len(), here.hops(names[1], now).len()), (0, 1));
+    assert!(calls.merge_replicas(&copies, now).is_err(), "it is said");
+    assert_eq!((calls.next_hops(names[0], now).len(), calls.next_hops(names[1], now).len()), (0, 1));
 }

@@ -17,7 +17,7 @@ pub(crate) enum MwiRecipients {
 
 impl MwiRecipients {
     /// At least the phones of both.
-    pub(crate) fn and(self, other: Self) -> Self {
+    pub(crate) fn merged_with(self, other: Self) -> Self {
         match (self, other) {
             (Self::None, one) | (one, Self::None) => one,
             _ if self == other => self,
@@ -33,22 +33,22 @@ pub(crate) struct PendingTextsAndMwi {
 }
 
 impl PendingTextsAndMwi {
-    pub(crate) fn add(&self, user: Name, mwi: MwiRecipients) {
-        self.due.lock().entry(user).and_modify(|known| *known = known.and(mwi)).or_insert(mwi);
+    pub(crate) fn add_user(&self, user: Name, mwi: MwiRecipients) {
+        self.due.lock().entry(user).and_modify(|known| *known = known.merged_with(mwi)).or_insert(mwi);
         self.added.notify_one();
     }
 
     /// Adds a user if it has a mailbox or a stored text.
-    pub(crate) fn check(&self, tables: &raft_store::Handle, user: &str, mwi: MwiRecipients) {
+    pub(crate) fn add_user_if_pending(&self, tables: &raft_store::Handle, user: &str, mwi: MwiRecipients) {
         if tables.voicemail_counts(user).is_some() || tables.messaging().relayed(user).is_some() {
-            self.add(user.into(), mwi);
+            self.add_user(user.into(), mwi);
         } else if tables.messaging().texts(user).next().is_some() {
-            self.add(user.into(), MwiRecipients::None);
+            self.add_user(user.into(), MwiRecipients::None);
         }
     }
 
     /// Removes and returns a user that `is_free` accepts.
-    pub(crate) fn take(&self, is_free: impl Fn(&Name) -> bool) -> Option<(Name, MwiRecipients)> {
+    pub(crate) fn take_free_user(&self, is_free: impl Fn(&Name) -> bool) -> Option<(Name, MwiRecipients)> {
         let mut due = self.due.lock();
         let user = due.keys().find(|user| is_free(user))?.clone();
         due.remove_entry(&user)

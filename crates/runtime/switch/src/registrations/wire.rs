@@ -49,14 +49,14 @@ pub(super) struct AorReplicas {
     /// Whether more AoRs follow after the last one in this page.
     pub(super) more: bool,
     /// Each row's version. Older nodes send none and ignore the fields from here on.
-    #[serde(deserialize_with = "or_none")]
+    #[serde(deserialize_with = "deserialize_or_empty")]
     pub(super) stamps: Vec<VersionStamp>,
     /// The credential hash ([`Row::grant`]) of each row; nodes on the previous release send none.
-    #[serde(deserialize_with = "or_none")]
+    #[serde(deserialize_with = "deserialize_or_empty")]
     pub(super) grants: Vec<u32>,
 }
 
-fn or_none<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
+fn deserialize_or_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
     Ok(Vec::deserialize(from).unwrap_or_default())
 }
 
@@ -75,7 +75,7 @@ impl AorReplicas {
     }
 
     /// Copies the credential hashes, which are sent separately in `grants`, into their rows.
-    pub(super) fn complete(mut self) -> Self {
+    pub(super) fn with_grants_in_rows(mut self) -> Self {
         for ((_, row), grant) in self.rows.iter_mut().zip(&self.grants) {
             row.iter_mut().for_each(|row| row.grant = *grant);
         }

@@ -19,7 +19,7 @@ const MAX_SENT_CHECKPOINTS_PER_GENERATION: usize = 2_048;
 #[derive(Default)]
 pub(super) struct SentCheckpoints {
     /// This node and the standby. A new incarnation of either voids what the standby holds.
-    ends: Option<[NodeIncarnation; 2]>,
+    endpoints: Option<[NodeIncarnation; 2]>,
     newer: FxHashMap<CallId, SentCheckpoint>,
     older: FxHashMap<CallId, SentCheckpoint>,
     rotated: Instant,
@@ -33,14 +33,14 @@ struct SentCheckpoint {
 
 impl SentCheckpoints {
     /// Compresses the checkpoints of a batch, which has a number of its own.
-    pub(super) fn compress(
+    pub(super) fn compress_batch(
         &mut self,
         ends: [NodeIncarnation; 2],
         batch: u64,
         now: Instant,
         updates: &mut [ReplicaUpdate],
     ) {
-        if self.ends.replace(ends) != Some(ends) {
+        if self.endpoints.replace(ends) != Some(ends) {
             self.clear();
         }
         if self.newer.len() >= MAX_SENT_CHECKPOINTS_PER_GENERATION
@@ -53,7 +53,8 @@ impl SentCheckpoints {
             match what {
                 ReplicaUpdateKind::State { number, age_ms, bytes, .. } => {
                     let base = self.remove(*call).filter(|sent| sent.pending_batch.is_none());
-                    let compressed = compress(*number, *age_ms, bytes, base.as_ref().map(|sent| &*sent.state));
+                    let compressed =
+                        compress_checkpoint(*number, *age_ms, bytes, base.as_ref().map(|sent| &*sent.state));
                     self.newer.insert(*call, SentCheckpoint { state: bytes.clone(), pending_batch: Some(batch) });
                     *what = ReplicaUpdateKind::Compressed(compressed);
                 }
@@ -66,7 +67,7 @@ impl SentCheckpoints {
     }
 
     /// Records that the standby has stored the updates of these calls in a batch, except the `refused` ones.
-    pub(super) fn confirm(&mut self, batch: u64, calls: impl Iterator<Item = CallId>, refused: &[CallId]) {
+    pub(super) fn confirm_batch(&mut self, batch: u64, calls: impl Iterator<Item = CallId>, refused: &[CallId]) {
         for call in calls {
             if let Some(sent) = self.newer.get_mut(&call).or_else(|| self.older.get_mut(&call)) {
                 sent.pending_batch.take_if(|pending| *pending == batch);
@@ -88,7 +89,7 @@ impl SentCheckpoints {
     }
 }
 
-fn compress(number: u32, age_ms: u32, state: &[u8], base: Option<&[u8]>) -> CompressedCheckpoint {
+fn compress_checkpoint(number: u32, age_ms: u32, state: &[u8], base: Option<&[u8]>) -> CompressedCheckpoint {
     let block = match base {
         Some(base) => lz4_flex::block::compress_with_dict(state, base),
         None => lz4_flex::block::compress(state),
@@ -104,7 +105,7 @@ fn compress(number: u32, age_ms: u32, state: &[u8], base: Option<&[u8]>) -> Comp
 }
 
 /// The original update, given the state that is stored for the call; `None` if the sender has assumed another.
-pub(super) fn expand(checkpoint: &CompressedCheckpoint, stored: Option<&[u8]>) -> Option<ReplicaUpdateKind> {
+pub(super) fn expand_checkpoint(checkpoint: &CompressedCheckpoint, stored: Option<&[u8]>) -> Option<ReplicaUpdateKind> {
     let length = usize::try_from(checkpoint.length).ok().filter(|length| *length <= mesh::MAX_BODY_BYTES)?;
     let dictionary = if checkpoint.is_delta { stored? } else { &[] };
     let state = lz4_flex::block::decompress_with_dict(&checkpoint.block, length, dictionary).ok()?;
@@ -130,7 +131,7 @@ mod tests {
         let ends = [1, standby_incarnation].map(|incarnation| NodeIncarnation { node: 1, incarnation });
         let what = ReplicaUpdateKind::State { number: 7, age_ms: 8, silent_ms: 0, bytes: state(batch) };
         let mut updates = [ReplicaUpdate { call: CALL, what }];
-        sent.compress(ends, batch.into(), Instant::ORIGIN, &mut updates);
+        sent.compress_batch(ends, batch.into(), Instant::ORIGIN, &mut updates);
         let [ReplicaUpdate { what: ReplicaUpdateKind::Compressed(checkpoint), .. }] = updates else {
             panic!("it is not compressed")
         };
@@ -141,22 +142,22 @@ mod tests {
     fn only_a_confirmed_checkpoint_of_the_same_standby_is_a_base() {
         let mut sent = SentCheckpoints::default();
         assert!(!send(&mut sent, 1, 1).is_delta && !send(&mut sent, 1, 2).is_delta);
-        sent.confirm(1, [CALL].into_iter(), &[]);
+        sent.confirm_batch(1, [CALL].into_iter(), &[]);
         assert!(!send(&mut sent, 1, 3).is_delta, "batch 2 is not confirmed");
-        sent.confirm(3, [CALL].into_iter(), &[]);
+        sent.confirm_batch(3, [CALL].into_iter(), &[]);
         assert!(send(&mut sent, 1, 4).is_delta);
-        sent.confirm(4, [CALL].into_iter(), &[CALL]);
+        sent.confirm_batch(4, [CALL].into_iter(), &[CALL]);
         assert!(!send(&mut sent, 1, 5).is_delta, "it was refused");
-        sent.confirm(5, [CALL].into_iter(), &[]);
+        sent.confirm_batch(5, [CALL].into_iter(), &[]);
         assert!(!send(&mut sent, 2, 6).is_delta, "the standby has restarted");
     }
 
     #[test]
     fn delta_is_small_and_needs_its_base() {
-        let delta = compress(7, 8, &state(2), Some(&state(1)));
+        let delta = compress_checkpoint(7, 8, &state(2), Some(&state(1)));
         assert!(delta.block.len() < 60, "{}", delta.block.len());
         let original = ReplicaUpdateKind::State { number: 7, age_ms: 8, silent_ms: 0, bytes: state(2) };
-        assert_eq!(expand(&delta, Some(&state(1))), Some(original));
-        assert_eq!((expand(&delta, None), expand(&delta, Some(&[0; 1_601]))), (None, None));
+        assert_eq!(expand_checkpoint(&delta, Some(&state(1))), Some(original));
+        assert_eq!((expand_checkpoint(&delta, None), expand_checkpoint(&delta, Some(&[0; 1_601]))), (None, None));
     }
 }

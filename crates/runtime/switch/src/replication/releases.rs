@@ -51,7 +51,7 @@ struct UnconfirmedReplicaDeletion {
 
 impl ReplicaDeletionTable {
     /// Records that `node` must confirm deleting the call's checkpoint. Returns `None` if the table is full.
-    fn expect(&mut self, call: CallId, node: NodeId, now: Instant) -> Option<ReplicaDeletionTicket> {
+    fn expect_deletion(&mut self, call: CallId, node: NodeId, now: Instant) -> Option<ReplicaDeletionTicket> {
         if self.calls.len() >= MAX_UNCONFIRMED_REPLICA_DELETIONS && !self.calls.contains_key(&call) {
             return None;
         }
@@ -68,7 +68,7 @@ impl ReplicaDeletionTable {
 
     /// Records a confirmed checkpoint deletion. Returns whether the call's final CDR row was waiting only for this
     /// confirmation.
-    fn confirm(&mut self, call: CallId, ticket: ReplicaDeletionTicket) -> bool {
+    fn confirm_deletion(&mut self, call: CallId, ticket: ReplicaDeletionTicket) -> bool {
         let Some(unconfirmed) = self.calls.get_mut(&call) else { return false };
         unconfirmed.holders.retain(|(_, expected)| *expected != ticket);
         unconfirmed.holders.is_empty() && self.calls.remove(&call).is_some_and(|it| it.has_row)
@@ -76,7 +76,7 @@ impl ReplicaDeletionTable {
 
     /// Stops waiting for deletion confirmations from the nodes for which `is_gone` holds. Returns the calls whose final
     /// CDR rows no longer wait.
-    fn excuse(&mut self, is_gone: impl Fn(NodeId) -> bool) -> Vec<CallId> {
+    fn stop_waiting_for_nodes(&mut self, is_gone: impl Fn(NodeId) -> bool) -> Vec<CallId> {
         let mut free = Vec::new();
         self.calls.retain(|call, unconfirmed| {
             unconfirmed.holders.retain(|(node, _)| !is_gone(*node));
@@ -94,7 +94,7 @@ impl ReplicaDeletionTable {
 
     /// Clears the table because this node has rejoined the cluster as `incarnation`. Returns the calls whose final CDR
     /// rows were waiting.
-    fn restart(&mut self, incarnation: u64) -> impl Iterator<Item = CallId> + use<> {
+    fn clear_after_rejoin(&mut self, incarnation: u64) -> impl Iterator<Item = CallId> + use<> {
         self.incarnation = incarnation;
         std::mem::take(&mut self.calls).into_iter().filter(|(_, it)| it.has_row).map(|(call, _)| call)
     }
@@ -108,20 +108,20 @@ impl PendingReplicaDeletions {
         let mut table = self.0.lock();
         let incarnation = host.cluster().incarnation();
         if table.incarnation != incarnation {
-            table.restart(incarnation).for_each(|call| host.records().abandon(call));
+            table.clear_after_rejoin(incarnation).for_each(|call| host.records().abandon_call(call));
         }
         table
     }
 
     /// Records that `node` is about to be asked to delete the call's checkpoint.
-    pub(super) fn expect(
+    pub(super) fn expect_deletion(
         &self,
         host: &impl ReplicationHost,
         call: CallId,
         node: NodeId,
         now: Instant,
     ) -> ReplicaDeletionTicket {
-        self.lock(host).expect(call, node, now).unwrap_or_else(|| {
+        self.lock(host).expect_deletion(call, node, now).unwrap_or_else(|| {
             metrics::counter!("tandem_queue_full_total", "queue" => "releases").increment(1);
             ReplicaDeletionTicket::default()
         })
@@ -133,7 +133,7 @@ impl PendingReplicaDeletions {
     }
 
     /// The deletion that `node` has yet to confirm for this call, if any.
-    pub(super) fn expected(
+    pub(super) fn pending_deletion(
         &self,
         host: &impl ReplicationHost,
         call: CallId,
@@ -145,35 +145,38 @@ impl PendingReplicaDeletions {
 
     /// Records a confirmed checkpoint deletion, and finalises the call's CDR row if no other confirmation is
     /// outstanding.
-    pub(super) fn confirm(&self, host: &impl ReplicationHost, call: CallId, ticket: ReplicaDeletionTicket) {
-        let is_free = self.lock(host).confirm(call, ticket);
+    pub(super) fn confirm_deletion(&self, host: &impl ReplicationHost, call: CallId, ticket: ReplicaDeletionTicket) {
+        let is_free = self.lock(host).confirm_deletion(call, ticket);
         if is_free {
-            finalise(host, call);
+            finalise_cdr(host, call);
         }
     }
 
     /// Stores the final CDR row of a call that was replicated in this node's `incarnation`, after its standbys were
     /// asked to delete its checkpoint. The row is finalised once they have confirmed.
-    pub(crate) fn close(&self, host: &impl ReplicationHost, incarnation: u64, row: Box<CdrRow>) {
-        let (call, mut table) = (row.call, self.lock(host));
+    pub(crate) fn store_final_row(&self, host: &impl ReplicationHost, incarnation: u64, row: Box<CdrRow>) {
+        let call = row.call;
+        let mut table = self.lock(host);
         // Under the lock, so that neither a confirmation nor a new incarnation can miss the row.
-        check_stored(host.records().defer(row));
+        check_stored(host.records().defer_final_row(row));
         if table.incarnation != incarnation {
-            host.records().abandon(call);
+            host.records().abandon_call(call);
         } else if let Some(unconfirmed) = table.calls.get_mut(&call) {
             unconfirmed.has_row = true;
         } else {
-            finalise(host, call);
+            finalise_cdr(host, call);
         }
     }
 
     /// Stops waiting for deletion confirmations from standbys that were fenced (excluded from the cluster) or removed,
     /// unless this node was too. Such standbys discard their checkpoints, and no node accepts one from them until they
     /// have.
-    pub(super) fn follow(&self, host: &impl ReplicationHost, peers: &[mesh::Peer]) {
-        let (mut table, replicated) = (self.lock(host), host.cluster().replicated());
+    pub(super) fn follow_fenced_standbys(&self, host: &impl ReplicationHost, peers: &[mesh::Peer]) {
+        let mut table = self.lock(host);
+        let replicated = host.cluster().replicated_state();
         // If this node was fenced too, the standby may have taken its calls over before that.
-        if (NodeIncarnation { node: host.cluster().me(), incarnation: table.incarnation }).is_over(&replicated) {
+        if (NodeIncarnation { node: host.cluster().own_node_id(), incarnation: table.incarnation }).is_over(&replicated)
+        {
             return;
         }
         let is_gone = |node: NodeId| {
@@ -183,14 +186,14 @@ impl PendingReplicaDeletions {
                 member.liveness == Liveness::Fenced && !peers.iter().any(has_rejoined)
             })
         };
-        let free = table.excuse(is_gone);
+        let free = table.stop_waiting_for_nodes(is_gone);
         drop(table);
-        free.into_iter().for_each(|call| finalise(host, call));
+        free.into_iter().for_each(|call| finalise_cdr(host, call));
     }
 }
 
-fn finalise(host: &impl ReplicationHost, call: CallId) {
-    check_stored(host.records().finalise(call));
+fn finalise_cdr(host: &impl ReplicationHost, call: CallId) {
+    check_stored(host.records().finalise_deferred_row(call));
 }
 
 #[cfg(test)]
@@ -203,44 +206,45 @@ mod tests {
     /// A table in which the row of `CALL` waits for these nodes.
     fn waiting_for<const N: usize>(nodes: [NodeId; N]) -> (ReplicaDeletionTable, [ReplicaDeletionTicket; N]) {
         let mut table = ReplicaDeletionTable::default();
-        let tickets = nodes.map(|node| table.expect(CALL, node, ENDED_AT).expect("there is room"));
+        let tickets = nodes.map(|node| table.expect_deletion(CALL, node, ENDED_AT).expect("there is room"));
         table.calls.get_mut(&CALL).expect("it is there").has_row = true;
         (table, tickets)
     }
 
     #[test]
     fn watermark_stays_at_the_end_of_a_call_until_the_standby_confirms_it() {
-        let ((mut table, [ticket]), now) = (waiting_for([2]), Instant::from_micros(9_000));
+        let (mut table, [ticket]) = waiting_for([2]);
+        let now = Instant::from_micros(9_000);
         assert_eq!([2, 3].map(|node| table.watermark(node, now)), [Some(ENDED_AT), Some(now)]);
-        table.confirm(CALL, ticket);
+        table.confirm_deletion(CALL, ticket);
         assert_eq!(table.watermark(2, now), Some(now));
     }
 
     #[test]
     fn a_row_waits_for_every_node_that_had_a_checkpoint() {
         let (mut table, [former, current]) = waiting_for([2, 3]);
-        assert!(!table.confirm(CALL, current), "the former standby may still have it");
-        assert!(table.confirm(CALL, former) && table.calls.is_empty());
-        assert!(!table.confirm(CALL, former), "a row is finalised once");
+        assert!(!table.confirm_deletion(CALL, current), "the former standby may still have it");
+        assert!(table.confirm_deletion(CALL, former) && table.calls.is_empty());
+        assert!(!table.confirm_deletion(CALL, former), "a row is finalised once");
     }
 
     #[test]
     fn an_earlier_deletion_does_not_confirm_a_later_one() {
         let (mut table, [earlier, later]) = waiting_for([2, 2]);
-        assert!(!table.confirm(CALL, earlier) && table.confirm(CALL, later));
+        assert!(!table.confirm_deletion(CALL, earlier) && table.confirm_deletion(CALL, later));
     }
 
     #[test]
     fn a_fenced_standby_is_not_waited_for() {
         let (mut table, _) = waiting_for([2, 3]);
-        assert_eq!(table.excuse(|node| node == 2), []);
-        assert_eq!(table.excuse(|node| node == 3), [CALL]);
+        assert_eq!(table.stop_waiting_for_nodes(|node| node == 2), []);
+        assert_eq!(table.stop_waiting_for_nodes(|node| node == 3), [CALL]);
     }
 
     #[test]
     fn a_confirmation_does_not_count_in_the_next_incarnation() {
         let (mut table, [ticket]) = waiting_for([2]);
-        assert_eq!(table.restart(2).collect::<Vec<_>>(), [CALL]);
-        assert!(!table.confirm(CALL, ticket));
+        assert_eq!(table.clear_after_rejoin(2).collect::<Vec<_>>(), [CALL]);
+        assert!(!table.confirm_deletion(CALL, ticket));
     }
 }

@@ -9,31 +9,52 @@ use placement::NodeId;
 use primitives::clock::Instant;
 use std::time::Duration;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct SecondStandby {
+    node: NodeId,
+    acknowledged_number: u32,
+}
+
+/// What a call's held effects wait for.
+#[derive(Clone, Copy)]
+struct EffectHold {
+    checkpoint_number: u32,
+    until: Instant,
+}
+
+/// Measures how long both sides of a call take to complete a step of its takeover.
+#[derive(Clone, Copy)]
+struct TakeoverTimer {
+    /// When the previous node last served the call.
+    alive: Instant,
+    completed_sides: u8,
+}
+
 /// Tracks which nodes hold which checkpoint of one call.
 #[derive(Default)]
 pub(crate) struct CallReplicaTracker {
     /// The number of the latest checkpoint, and whether the call still has one.
     number: u32,
     has_checkpoint: bool,
-    /// The standby node, once anything has been sent to it. `kept` is the checkpoint number that it has acknowledged.
-    backup: Option<NodeId>,
-    kept: u32,
+    /// The standby node, once anything has been sent to it. `acknowledged_number` is the
+    /// checkpoint number that it has acknowledged.
+    standby: Option<NodeId>,
+    acknowledged_number: u32,
     /// The previous standby. It keeps its checkpoint until the new standby has acknowledged one, so that the call has a
     /// replica throughout the change.
-    outgoing: Option<NodeId>,
-    /// The node that holds the secondary replica, and the checkpoint number it has acknowledged.
-    second: Option<(NodeId, u32)>,
+    previous_standby: Option<NodeId>,
+    /// The holder of the secondary replica.
+    second_standby: Option<SecondStandby>,
     /// This node's incarnation (membership period) when it first replicated the call; once that incarnation ends,
-    /// another node may own the call. Only [`Self::resume`] changes it later. It is kept after the call ends, because a
+    /// another node may own the call. Only [`Self::assign_to_incarnation`] changes it later. It is kept after the call ends, because a
     /// standby that misses the end notification may still take the call over.
     incarnation: Option<u64>,
     /// Effects are held back until this checkpoint is acknowledged or the deadline passes.
-    hold: Option<(u32, Instant)>,
-    /// Set after a takeover: when the previous node last served the call, and how many legs have moved since.
-    taken: Option<(Instant, u8)>,
-    /// Set after a takeover: when the previous node last served the call, and the number of sides from which media has
-    /// arrived since.
-    silent: Option<(Instant, u8)>,
+    hold: Option<EffectHold>,
+    /// Set after a takeover, until both legs have moved.
+    unconfirmed_takeover: Option<TakeoverTimer>,
+    /// Set after a takeover, until media has arrived from both sides.
+    silent_takeover: Option<TakeoverTimer>,
 }
 
 /// What must be sent to the standby for it to have a call's latest checkpoint.
@@ -52,9 +73,9 @@ pub(super) enum PendingStandbySync {
 pub(super) struct WrittenCheckpoint {
     pub(super) number: u32,
     /// A previous standby that must delete its checkpoint now.
-    pub(super) former: Option<NodeId>,
+    pub(super) dismissed_standby: Option<NodeId>,
     /// The previous standby, if it still holds a checkpoint. It needs this one too, or it would offer an outdated call.
-    pub(super) outgoing: Option<NodeId>,
+    pub(super) previous_standby: Option<NodeId>,
     /// The standby has acknowledged the preceding checkpoint.
     pub(super) is_known: bool,
 }
@@ -67,33 +88,35 @@ pub(super) const fn is_awaited(point: CheckpointKind) -> bool {
 
 impl CallReplicaTracker {
     /// Whether the standby has acknowledged the checkpoint that precedes `number`.
-    fn has_before(&self, backup: NodeId, number: u32) -> bool {
-        self.backup == Some(backup) && self.kept.wrapping_add(1) == number && self.kept > 0
+    fn has_acknowledged_previous(&self, backup: NodeId, number: u32) -> bool {
+        self.standby == Some(backup)
+            && self.acknowledged_number.wrapping_add(1) == number
+            && self.acknowledged_number > 0
     }
 
     /// Sets the standby. If it changes again before it has acknowledged anything, returns the node in between, which
     /// must delete its checkpoint.
-    fn go_to(&mut self, backup: NodeId, incarnation: u64) -> Option<NodeId> {
+    fn set_standby(&mut self, backup: NodeId, incarnation: u64) -> Option<NodeId> {
         self.incarnation.get_or_insert(incarnation);
-        let former = self.backup.replace(backup).filter(|former| *former != backup)?;
-        self.kept = 0;
-        if self.outgoing.is_none() {
-            self.outgoing = Some(former);
+        let former = self.standby.replace(backup).filter(|former| *former != backup)?;
+        self.acknowledged_number = 0;
+        if self.previous_standby.is_none() {
+            self.previous_standby = Some(former);
             return None;
         }
-        self.outgoing.take_if(|outgoing| *outgoing == backup);
+        self.previous_standby.take_if(|outgoing| *outgoing == backup);
         Some(former)
     }
 
     /// Runs `put` for the previous standby, which may delete its checkpoint once the new one has acknowledged its own.
-    pub(super) fn dismiss_outgoing(&mut self, put: impl FnOnce(Option<NodeId>)) {
-        let outgoing = self.outgoing.take_if(|_| self.kept > 0);
-        put(outgoing.filter(|node| self.second.is_none_or(|(second, _)| second != *node)));
+    pub(super) fn dismiss_previous_standby(&mut self, put: impl FnOnce(Option<NodeId>)) {
+        let outgoing = self.previous_standby.take_if(|_| self.acknowledged_number > 0);
+        put(outgoing.filter(|node| self.second_standby.is_none_or(|second| second.node != *node)));
     }
 
     /// Records a new checkpoint, queues it through `put` and returns its number. `to` is the standby and this node's
     /// incarnation. If `point` requires it, effects are held back until `until` at the latest.
-    pub(super) fn write(
+    pub(super) fn record_checkpoint(
         &mut self,
         to: Option<(NodeId, u64)>,
         point: CheckpointKind,
@@ -103,24 +126,31 @@ impl CallReplicaTracker {
         self.number += 1;
         self.has_checkpoint = true;
         let number = self.number;
-        let (mut former, mut is_known) = (None, false);
+        let mut dismissed_standby = None;
+        let mut is_known = false;
         if let Some((backup, incarnation)) = to {
-            is_known = self.has_before(backup, number);
-            former = self.go_to(backup, incarnation);
+            is_known = self.has_acknowledged_previous(backup, number);
+            dismissed_standby = self.set_standby(backup, incarnation);
             if is_awaited(point) {
-                self.hold = Some((number, until));
+                self.hold = Some(EffectHold { checkpoint_number: number, until });
             }
         }
-        put(WrittenCheckpoint { number, former, outgoing: self.outgoing, is_known });
+        put(WrittenCheckpoint { number, dismissed_standby, previous_standby: self.previous_standby, is_known });
         number
     }
 
     /// Resends checkpoint `number` to the same or a new standby by running `put`, whose argument is a previous standby
     /// that must delete its checkpoint. Does nothing if the call is no longer replicated, or if a newer checkpoint
     /// exists, which has already been sent.
-    pub(super) fn send(&mut self, backup: NodeId, incarnation: u64, number: u32, put: impl FnOnce(Option<NodeId>)) {
+    pub(super) fn resend_checkpoint(
+        &mut self,
+        backup: NodeId,
+        incarnation: u64,
+        number: u32,
+        put: impl FnOnce(Option<NodeId>),
+    ) {
         if self.has_checkpoint && self.number == number {
-            let former = self.go_to(backup, incarnation);
+            let former = self.set_standby(backup, incarnation);
             put(former);
         }
     }
@@ -128,79 +158,82 @@ impl CallReplicaTracker {
     /// Sends checkpoint `number` to `to`, the node for the secondary replica, by running `put`. Its argument is the
     /// node that held that replica before and must delete it, if any. Does nothing if the call is no longer replicated
     /// or a newer checkpoint exists.
-    pub(super) fn send_second(&mut self, to: Option<NodeId>, number: u32, put: impl FnOnce(Option<NodeId>)) {
+    pub(super) fn send_to_second_standby(&mut self, to: Option<NodeId>, number: u32, put: impl FnOnce(Option<NodeId>)) {
         if !self.has_checkpoint || self.number != number {
             return;
         }
-        let former = self.second.map(|(node, _)| node);
+        let former = self.second_standby.map(|second| second.node);
         if former != to {
-            self.second = to.map(|node| (node, 0));
+            self.second_standby = to.map(|node| SecondStandby { node, acknowledged_number: 0 });
         }
-        put(former.filter(|former| Some(*former) != to && Some(*former) != self.backup));
+        put(former.filter(|former| Some(*former) != to && Some(*former) != self.standby));
     }
 
     /// Whether `at` holds the secondary replica and has the latest checkpoint.
-    pub(super) fn has_second(&self, at: NodeId) -> bool {
-        self.second == Some((at, self.number))
+    pub(super) fn is_second_standby_current(&self, at: NodeId) -> bool {
+        self.second_standby == Some(SecondStandby { node: at, acknowledged_number: self.number })
     }
 
     /// Records an acknowledgement from the standby or the secondary replica. Returns whether effects were waiting for
     /// it.
-    pub(super) fn confirm(&mut self, at: NodeId, number: u32) -> bool {
-        if let Some((_, kept)) = self.second.as_mut().filter(|(node, _)| *node == at) {
-            *kept = (*kept).max(number);
+    pub(super) fn record_acknowledgement(&mut self, at: NodeId, number: u32) -> bool {
+        if let Some(second) = self.second_standby.as_mut().filter(|second| second.node == at) {
+            second.acknowledged_number = second.acknowledged_number.max(number);
             return false;
         }
-        if self.backup != Some(at) {
+        if self.standby != Some(at) {
             return false;
         }
-        self.kept = self.kept.max(number);
-        self.hold.take_if(|(awaited, _)| *awaited <= number).is_some()
+        self.acknowledged_number = self.acknowledged_number.max(number);
+        self.hold.take_if(|hold| hold.checkpoint_number <= number).is_some()
     }
 
     /// The number of the latest checkpoint.
-    pub(crate) const fn number(&self) -> u32 {
+    pub(crate) const fn latest_checkpoint_number(&self) -> u32 {
         self.number
     }
 
     /// Whether the latest checkpoint is newer than `number`, and every standby has acknowledged it.
-    pub(crate) fn is_kept_after(&self, number: u32) -> bool {
-        self.number > number && self.kept == self.number && self.second.is_none_or(|(_, kept)| kept == self.number)
+    pub(crate) fn has_acknowledged_newer(&self, number: u32) -> bool {
+        self.number > number
+            && self.acknowledged_number == self.number
+            && self.second_standby.is_none_or(|second| second.acknowledged_number == self.number)
     }
 
     /// Records that node `by` has lost its replica.
-    pub(super) fn lost(&mut self, by: NodeId) {
-        match self.second.as_mut().filter(|(node, _)| *node == by) {
-            Some((_, kept)) => *kept = 0,
-            None if self.backup == Some(by) => self.kept = 0,
+    pub(super) fn note_replica_lost(&mut self, by: NodeId) {
+        match self.second_standby.as_mut().filter(|second| second.node == by) {
+            Some(second) => second.acknowledged_number = 0,
+            None if self.standby == Some(by) => self.acknowledged_number = 0,
             None => {}
         }
     }
 
     /// Stops replicating a call that has ended or no longer needs it. Runs `put` for each node that must delete its
     /// checkpoint.
-    pub(super) fn release(&mut self, put: impl FnMut(NodeId)) {
-        (self.hold, self.has_checkpoint) = (None, false);
-        let second = self.second.take().map(|(node, _)| node);
-        let known = [self.backup.take(), second, self.outgoing.take().filter(|node| Some(*node) != second)];
+    pub(super) fn stop_replicating(&mut self, put: impl FnMut(NodeId)) {
+        self.hold = None;
+        self.has_checkpoint = false;
+        let second = self.second_standby.take().map(|second| second.node);
+        let known = [self.standby.take(), second, self.previous_standby.take().filter(|node| Some(*node) != second)];
         known.into_iter().flatten().for_each(put);
     }
 
     /// How urgently the call's checkpoint must be resent: at once if a SIP message is still waiting for a standby's
     /// acknowledgement.
-    pub(super) fn urgency(&self) -> StandbyUpdateUrgency {
+    pub(super) fn resend_urgency(&self) -> StandbyUpdateUrgency {
         if self.hold.is_some() { StandbyUpdateUrgency::Awaited } else { StandbyUpdateUrgency::Gathered }
     }
 
     /// Until when the call's effects are held back to wait for the standby's acknowledgement.
     pub(crate) fn held_until(&self) -> Option<Instant> {
-        self.hold.map(|(_, until)| until)
+        self.hold.map(|hold| hold.until)
     }
 
     /// Stops holding back the call's effects once the wait for the standby has timed out. Returns whether they proceed
     /// without an acknowledgement.
     pub(crate) fn stop_waiting(&mut self, now: Instant) -> bool {
-        self.hold.take_if(|(_, until)| *until <= now).is_some()
+        self.hold.take_if(|hold| hold.until <= now).is_some()
     }
 
     /// This node's incarnation (membership period) at the time when the call was replicated, if it ever was.
@@ -210,15 +243,18 @@ impl CallReplicaTracker {
 
     /// Assigns the call to this node's current incarnation, once it is known that no other node has taken it over or
     /// holds its checkpoint.
-    pub(crate) fn resume(&mut self, incarnation: u64) {
-        (self.incarnation, self.kept) = (Some(incarnation), 0);
-        self.second = self.second.map(|(node, _)| (node, 0));
+    pub(crate) fn assign_to_incarnation(&mut self, incarnation: u64) {
+        self.incarnation = Some(incarnation);
+        self.acknowledged_number = 0;
+        if let Some(second) = &mut self.second_standby {
+            second.acknowledged_number = 0;
+        }
     }
 
     /// What the periodic replication scan must send for this call, given that `backup` is the intended standby.
-    pub(super) fn wants(&self, backup: NodeId) -> PendingStandbySync {
-        match self.newest() {
-            PendingStandbySync::State(_) if self.backup == Some(backup) && self.kept == self.number => {
+    pub(super) fn pending_sync_for(&self, backup: NodeId) -> PendingStandbySync {
+        match self.latest_checkpoint_sync() {
+            PendingStandbySync::State(_) if self.standby == Some(backup) && self.acknowledged_number == self.number => {
                 PendingStandbySync::Alive
             }
             newest @ (PendingStandbySync::Nothing | PendingStandbySync::Alive | PendingStandbySync::State(_)) => newest,
@@ -226,47 +262,48 @@ impl CallReplicaTracker {
     }
 
     /// The latest checkpoint, regardless of which nodes hold it.
-    pub(super) fn newest(&self) -> PendingStandbySync {
+    pub(super) fn latest_checkpoint_sync(&self) -> PendingStandbySync {
         if self.has_checkpoint { PendingStandbySync::State(self.number) } else { PendingStandbySync::Nothing }
     }
 
     /// Records that this node has taken the call over, from a node that was last known to serve it at `alive`.
-    pub(crate) fn came(&mut self, alive: Instant) {
-        (self.taken, self.silent) = (Some((alive, 0)), Some((alive, 0)));
+    pub(crate) fn note_taken_over(&mut self, alive: Instant) {
+        self.unconfirmed_takeover = Some(TakeoverTimer { alive, completed_sides: 0 });
+        self.silent_takeover = Some(TakeoverTimer { alive, completed_sides: 0 });
     }
 
     /// Records that media has arrived from one side. Returns the media gap if the call was taken over.
-    pub(crate) fn heard(&mut self, now: Instant) -> Option<Duration> {
-        let (alive, sides) = self.silent.as_mut()?;
-        *sides += 1;
-        let gap = now.since(*alive);
-        if *sides == 2 {
-            self.silent = None;
+    pub(crate) fn note_first_media(&mut self, now: Instant) -> Option<Duration> {
+        let timer = self.silent_takeover.as_mut()?;
+        timer.completed_sides += 1;
+        let gap = now.since(timer.alive);
+        if timer.completed_sides == 2 {
+            self.silent_takeover = None;
         }
         Some(gap)
     }
 
     /// Records that a leg has moved to this node after a takeover. Once both have, returns the time since the previous
     /// node last served the call.
-    pub(crate) fn moved(&mut self, now: Instant) -> Option<Duration> {
-        let (alive, legs) = self.taken.as_mut()?;
-        *legs += 1;
-        let took = now.since(*alive);
-        let both = *legs == 2;
+    pub(crate) fn note_leg_moved(&mut self, now: Instant) -> Option<Duration> {
+        let timer = self.unconfirmed_takeover.as_mut()?;
+        timer.completed_sides += 1;
+        let took = now.since(timer.alive);
+        let both = timer.completed_sides == 2;
         if both {
-            self.taken = None;
+            self.unconfirmed_takeover = None;
         }
         both.then_some(took)
     }
 
     /// Whether the call was taken over and its parties have not yet confirmed that it is still up.
-    pub(crate) const fn is_unsure(&self) -> bool {
-        self.taken.is_some()
+    pub(crate) const fn is_unconfirmed(&self) -> bool {
+        self.unconfirmed_takeover.is_some()
     }
 
     /// Records that the takeover failed. Returns `true` only the first time.
-    pub(crate) fn gone(&mut self) -> bool {
-        self.taken.take().is_some()
+    pub(crate) fn note_takeover_failed(&mut self) -> bool {
+        self.unconfirmed_takeover.take().is_some()
     }
 }
 
@@ -296,7 +333,7 @@ mod tests {
         until: Instant,
     ) -> WrittenCheckpoint {
         let mut written = None;
-        let number = replica.write(to, point, until, |what| written = Some(what));
+        let number = replica.record_checkpoint(to, point, until, |what| written = Some(what));
         let written = written.expect("it goes on its way");
         assert_eq!(written.number, number);
         written
@@ -304,9 +341,9 @@ mod tests {
 
     /// Sends the newest state.
     fn send(replica: &mut CallReplicaTracker, to: NodeId, incarnation: u64) {
-        let PendingStandbySync::State(number) = replica.newest() else { panic!("there is none") };
+        let PendingStandbySync::State(number) = replica.latest_checkpoint_sync() else { panic!("there is none") };
         let mut is_sent = false;
-        replica.send(to, incarnation, number, |_| is_sent = true);
+        replica.resend_checkpoint(to, incarnation, number, |_| is_sent = true);
         assert!(is_sent);
     }
 
@@ -316,15 +353,23 @@ mod tests {
         assert_eq!(written(&mut replica, Some((2, 1)), CheckpointKind::Provisional, ms(20)).number, 1);
         assert_eq!(replica.held_until(), None, "nobody waits for a ringing to be kept");
         assert_eq!(written(&mut replica, Some((2, 1)), CheckpointKind::Answered, ms(21)).number, 2);
-        assert!(!replica.confirm(2, 1) && !replica.confirm(3, 2), "an older state, and another node");
+        assert!(
+            !replica.record_acknowledgement(2, 1) && !replica.record_acknowledgement(3, 2),
+            "an older state, and another node"
+        );
         assert_eq!(replica.held_until(), Some(ms(21)));
         assert!(
-            replica.confirm(2, 2) && replica.held_until().is_none() && replica.wants(2) == PendingStandbySync::Alive
+            replica.record_acknowledgement(2, 2)
+                && replica.held_until().is_none()
+                && replica.pending_sync_for(2) == PendingStandbySync::Alive
         );
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(22));
         assert!(!replica.stop_waiting(ms(21)) && replica.stop_waiting(ms(22)) && !replica.stop_waiting(ms(23)));
-        assert_eq!(replica.wants(2), PendingStandbySync::State(3));
-        assert!(!replica.confirm(2, 3) && replica.wants(2) == PendingStandbySync::Alive, "it came late");
+        assert_eq!(replica.pending_sync_for(2), PendingStandbySync::State(3));
+        assert!(
+            !replica.record_acknowledgement(2, 3) && replica.pending_sync_for(2) == PendingStandbySync::Alive,
+            "it came late"
+        );
     }
 
     #[test]
@@ -332,17 +377,17 @@ mod tests {
         let mut replica = CallReplicaTracker::default();
         written(&mut replica, Some((2, 1)), CheckpointKind::Provisional, ms(20));
         send(&mut replica, 3, 1);
-        assert_eq!(replica.urgency(), StandbyUpdateUrgency::Gathered, "nobody waits for a ringing to be kept");
+        assert_eq!(replica.resend_urgency(), StandbyUpdateUrgency::Gathered, "nobody waits for a ringing to be kept");
         written(&mut replica, Some((3, 1)), CheckpointKind::Answered, ms(21));
         send(&mut replica, 2, 1);
-        assert!(!replica.confirm(3, 2), "the former backup");
-        assert_eq!(replica.urgency(), StandbyUpdateUrgency::Awaited);
-        assert!(replica.confirm(2, 2));
-        assert_eq!(replica.urgency(), StandbyUpdateUrgency::Gathered);
+        assert!(!replica.record_acknowledgement(3, 2), "the former backup");
+        assert_eq!(replica.resend_urgency(), StandbyUpdateUrgency::Awaited);
+        assert!(replica.record_acknowledgement(2, 2));
+        assert_eq!(replica.resend_urgency(), StandbyUpdateUrgency::Gathered);
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(22));
         send(&mut replica, 3, 1);
-        assert_eq!((replica.urgency(), replica.stop_waiting(ms(22))), (StandbyUpdateUrgency::Awaited, true));
-        assert_eq!(replica.urgency(), StandbyUpdateUrgency::Gathered, "it has gone without");
+        assert_eq!((replica.resend_urgency(), replica.stop_waiting(ms(22))), (StandbyUpdateUrgency::Awaited, true));
+        assert_eq!(replica.resend_urgency(), StandbyUpdateUrgency::Gathered, "it has gone without");
     }
 
     #[test]
@@ -353,12 +398,12 @@ mod tests {
         };
         assert!(!has_before(&mut replica, 2), "there is none before the first");
         assert!(!has_before(&mut replica, 2));
-        replica.confirm(2, 2);
+        replica.record_acknowledgement(2, 2);
         assert!(has_before(&mut replica, 2) && !has_before(&mut replica, 2));
-        replica.confirm(2, 4);
+        replica.record_acknowledgement(2, 4);
         assert!(!has_before(&mut replica, 3));
-        replica.confirm(3, 5);
-        replica.lost(3);
+        replica.record_acknowledgement(3, 5);
+        replica.note_replica_lost(3);
         assert!(!has_before(&mut replica, 3));
     }
 
@@ -367,18 +412,18 @@ mod tests {
         let mut replica = CallReplicaTracker::default();
         written(&mut replica, None, CheckpointKind::Answered, ms(20));
         assert!(replica.held_until().is_none() && replica.incarnation().is_none());
-        assert_eq!(replica.wants(2), PendingStandbySync::State(1));
+        assert_eq!(replica.pending_sync_for(2), PendingStandbySync::State(1));
         send(&mut replica, 2, 7);
-        replica.confirm(2, 1);
+        replica.record_acknowledgement(2, 1);
         assert_eq!(
-            (replica.wants(2), replica.wants(3), replica.incarnation()),
+            (replica.pending_sync_for(2), replica.pending_sync_for(3), replica.incarnation()),
             (PendingStandbySync::Alive, PendingStandbySync::State(1), Some(7))
         );
         send(&mut replica, 3, 7);
-        assert_eq!(replica.wants(3), PendingStandbySync::State(1), "the new backup has not said so yet");
+        assert_eq!(replica.pending_sync_for(3), PendingStandbySync::State(1), "the new backup has not said so yet");
         assert_eq!(released(&mut replica), [3, 2]);
         assert_eq!(
-            (replica.wants(2), replica.backup, replica.incarnation()),
+            (replica.pending_sync_for(2), replica.standby, replica.incarnation()),
             (PendingStandbySync::Nothing, None, Some(7)),
             "it may not hear it"
         );
@@ -389,21 +434,21 @@ mod tests {
         let mut replica = CallReplicaTracker::default();
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
         written(&mut replica, Some((2, 2)), CheckpointKind::Answered, ms(20));
-        replica.confirm(2, 2);
+        replica.record_acknowledgement(2, 2);
         assert_eq!(replica.incarnation(), Some(1));
-        replica.resume(2);
-        assert_eq!((replica.incarnation(), replica.wants(2)), (Some(2), PendingStandbySync::State(2)));
+        replica.assign_to_incarnation(2);
+        assert_eq!((replica.incarnation(), replica.pending_sync_for(2)), (Some(2), PendingStandbySync::State(2)));
     }
 
     fn released(replica: &mut CallReplicaTracker) -> Vec<NodeId> {
         let mut reported = Vec::new();
-        replica.release(|node| reported.push(node));
+        replica.stop_replicating(|node| reported.push(node));
         reported
     }
 
     fn dismissed(replica: &mut CallReplicaTracker) -> Option<NodeId> {
         let mut dismissed = None;
-        replica.dismiss_outgoing(|node| dismissed = node);
+        replica.dismiss_previous_standby(|node| dismissed = node);
         dismissed
     }
 
@@ -411,11 +456,11 @@ mod tests {
     fn previous_standby_keeps_its_checkpoint_until_the_new_one_has_acknowledged() {
         let mut replica = CallReplicaTracker::default();
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
-        replica.confirm(2, 1);
-        assert_eq!(written(&mut replica, Some((3, 1)), CheckpointKind::Provisional, ms(20)).former, None);
-        replica.confirm(2, 1);
+        replica.record_acknowledgement(2, 1);
+        assert_eq!(written(&mut replica, Some((3, 1)), CheckpointKind::Provisional, ms(20)).dismissed_standby, None);
+        replica.record_acknowledgement(2, 1);
         assert_eq!(dismissed(&mut replica), None, "node 2 has the only replica");
-        replica.confirm(3, 2);
+        replica.record_acknowledgement(3, 2);
         assert_eq!([dismissed(&mut replica), dismissed(&mut replica)], [Some(2), None]);
         assert_eq!(released(&mut replica), [3]);
     }
@@ -423,27 +468,27 @@ mod tests {
     #[test]
     fn previous_standby_gets_the_answer_while_it_holds_a_checkpoint() {
         let mut replica = CallReplicaTracker::default();
-        assert_eq!(written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20)).outgoing, None);
-        replica.confirm(2, 1);
-        assert_eq!(written(&mut replica, Some((3, 1)), CheckpointKind::Answered, ms(20)).outgoing, Some(2));
-        assert!(!replica.confirm(2, 2), "the 200 waits for the new standby");
-        replica.lost(2);
-        assert!(replica.confirm(3, 2));
-        replica.lost(2);
+        assert_eq!(written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20)).previous_standby, None);
+        replica.record_acknowledgement(2, 1);
+        assert_eq!(written(&mut replica, Some((3, 1)), CheckpointKind::Answered, ms(20)).previous_standby, Some(2));
+        assert!(!replica.record_acknowledgement(2, 2), "the 200 waits for the new standby");
+        replica.note_replica_lost(2);
+        assert!(replica.record_acknowledgement(3, 2));
+        replica.note_replica_lost(2);
         assert_eq!(dismissed(&mut replica), Some(2));
-        assert_eq!(written(&mut replica, Some((3, 1)), CheckpointKind::Acknowledged, ms(20)).outgoing, None);
+        assert_eq!(written(&mut replica, Some((3, 1)), CheckpointKind::Acknowledged, ms(20)).previous_standby, None);
     }
 
     #[test]
     fn standby_that_is_replaced_before_it_acknowledged_is_asked_to_delete_at_once() {
         let mut replica = CallReplicaTracker::default();
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
-        replica.confirm(2, 1);
-        let mut former = |to| written(&mut replica, to, CheckpointKind::Provisional, ms(20)).former;
+        replica.record_acknowledgement(2, 1);
+        let mut former = |to| written(&mut replica, to, CheckpointKind::Provisional, ms(20)).dismissed_standby;
         assert_eq!([former(Some((3, 1))), former(None), former(Some((4, 1)))], [None, None, Some(3)]);
         let mut former = None;
-        replica.send(2, 1, 4, |node| former = node);
-        replica.confirm(2, 4);
+        replica.resend_checkpoint(2, 1, 4, |node| former = node);
+        replica.record_acknowledgement(2, 4);
         assert_eq!((former, dismissed(&mut replica)), (Some(4), None), "node 2 is the standby again");
         assert_eq!(released(&mut replica), [2]);
     }
@@ -452,16 +497,16 @@ mod tests {
     fn scanned_checkpoint_is_not_sent_after_a_newer_one_or_the_end_of_the_call() {
         let mut replica = CallReplicaTracker::default();
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
-        let PendingStandbySync::State(found) = replica.wants(3) else { panic!("3 lacks it") };
+        let PendingStandbySync::State(found) = replica.pending_sync_for(3) else { panic!("3 lacks it") };
         written(&mut replica, Some((2, 1)), CheckpointKind::Answered, ms(20));
-        replica.send(3, 1, found, |_| panic!("an older state"));
-        replica.send_second(Some(3), found, |_| panic!("an older state"));
-        assert_eq!(replica.backup, Some(2));
-        let PendingStandbySync::State(found) = replica.wants(3) else { panic!("3 lacks it") };
+        replica.resend_checkpoint(3, 1, found, |_| panic!("an older state"));
+        replica.send_to_second_standby(Some(3), found, |_| panic!("an older state"));
+        assert_eq!(replica.standby, Some(2));
+        let PendingStandbySync::State(found) = replica.pending_sync_for(3) else { panic!("3 lacks it") };
         assert_eq!(released(&mut replica), [2]);
-        replica.send(3, 1, found, |_| panic!("it is over"));
-        replica.send_second(Some(3), found, |_| panic!("it is over"));
-        assert_eq!((replica.backup, released(&mut replica)), (None, vec![]));
+        replica.resend_checkpoint(3, 1, found, |_| panic!("it is over"));
+        replica.send_to_second_standby(Some(3), found, |_| panic!("it is over"));
+        assert_eq!((replica.standby, released(&mut replica)), (None, vec![]));
     }
 
     #[test]
@@ -470,7 +515,7 @@ mod tests {
         written(&mut replica, Some((2, 1)), CheckpointKind::Provisional, ms(20));
         let mut second = |to| {
             let mut former = None;
-            replica.send_second(to, 1, |reported| former = reported);
+            replica.send_to_second_standby(to, 1, |reported| former = reported);
             former
         };
         assert_eq!([second(Some(3)), second(Some(3)), second(Some(4))], [None, None, Some(3)]);

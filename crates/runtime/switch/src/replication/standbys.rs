@@ -29,14 +29,14 @@ pub(super) struct StandbyNodes {
     pub(super) second: Option<NodeId>,
     /// Whether the standby supports a short update that reports only the ACK of the call's answer, instead of a full
     /// checkpoint.
-    pub(super) acknowledges: bool,
+    pub(super) supports_ack_update: bool,
 }
 
 /// Picks, for each shard, the node that stores the checkpoints of this node's calls: the shard's standby or owner. It
 /// is never this node, and is in another site if possible and otherwise in this one. Only nodes that are up qualify.
-pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> StandbysByShard {
-    let replicated = cluster.replicated();
-    let own = replicated.member(cluster.me()).map(|member| &member.site);
+pub(super) fn pick_standbys(cluster: &Cluster, peers: &[mesh::Peer]) -> StandbysByShard {
+    let replicated = cluster.replicated_state();
+    let own = replicated.member(cluster.own_node_id()).map(|member| &member.site);
     let up: BTreeMap<NodeId, (Duration, bool)> = peers
         .iter()
         .filter(|peer| peer.is_up() && peer.linked)
@@ -46,7 +46,7 @@ pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> StandbysByShar
     let mates: Vec<NodeId> = replicated
         .members()
         .values()
-        .filter(|member| member.carries() && member.id != cluster.me() && Some(&member.site) == own)
+        .filter(|member| member.carries() && member.id != cluster.own_node_id() && Some(&member.site) == own)
         .map(|member| member.id)
         .collect();
     (0..SHARD_COUNT)
@@ -55,9 +55,9 @@ pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> StandbysByShar
             let fit = |node: &NodeId| up.contains_key(node);
             let candidates = || [shard.backup, shard.owner].into_iter().flatten().filter(fit);
             let node = candidates().find(elsewhere).or_else(|| candidates().next())?;
-            let (timeout, acknowledges) = *up.get(&node)?;
-            let second = second(&mates, number, |mate| fit(&mate) && mate != node);
-            Some(StandbyNodes { node, timeout, second, acknowledges })
+            let (timeout, supports_ack_update) = *up.get(&node)?;
+            let second = pick_second_standby(&mates, number, |mate| fit(&mate) && mate != node);
+            Some(StandbyNodes { node, timeout, second, supports_ack_update })
         })
         .collect()
 }
@@ -69,7 +69,7 @@ fn ack_timeout(round_trip: Option<Duration>) -> Duration {
 }
 
 /// The second standby for a shard, among this site's other nodes. `None` in a site of fewer than three.
-fn second(mates: &[NodeId], shard: u16, fit: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+fn pick_second_standby(mates: &[NodeId], shard: u16, fit: impl Fn(NodeId) -> bool) -> Option<NodeId> {
     if mates.len() < SECOND_REPLICA_MIN_SITE_PEERS {
         return None;
     }

@@ -62,13 +62,13 @@ const CHECKPOINT_BATCH_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The queue of checkpoints for one standby.
 pub(super) struct CheckpointStream {
     node: NodeId,
-    waiting: Mutex<StandbyUpdateQueue>,
+    queue: Mutex<StandbyUpdateQueue>,
     sent: Mutex<SentCheckpoints>,
     /// The number of the next batch.
-    batches: AtomicU64,
+    next_batch_number: AtomicU64,
     wake: Notify,
     /// A batch has been lost since the flag was last read.
-    lost: AtomicBool,
+    has_lost_batch: AtomicBool,
     /// The histogram of the longest replication delay in each batch.
     lag: metrics::Histogram,
     /// The histogram of the replication delays of checkpoints that a SIP message waits for.
@@ -79,14 +79,14 @@ pub(super) struct CheckpointStream {
 struct StandbyUpdateQueue {
     items: FxHashMap<CallId, QueuedStandbyUpdate>,
     /// The calls with a queued checkpoint that a SIP message waits for, oldest first.
-    brief: VecDeque<CallId>,
+    urgent: VecDeque<CallId>,
     /// When the urgent checkpoints listed in `brief` must be sent.
-    brief_due: Option<Instant>,
+    urgent_due: Option<Instant>,
     /// The calls whose queued updates are not urgent, with their due times. Entries that have since been sent or become
     /// urgent are skipped.
-    soon: VecDeque<(CallId, Instant)>,
+    deferred: VecDeque<(CallId, Instant)>,
     /// When the last batch was sent.
-    left: Option<Instant>,
+    last_batch_at: Option<Instant>,
     /// When the latest update was queued.
     updated: Instant,
     /// The watermark for the next batch, and when it is sent even without updates.
@@ -98,7 +98,7 @@ pub(super) struct QueuedStandbyUpdate {
     /// The call to notify on acknowledgement, if any.
     pub(super) waiter: Option<SharedCall>,
     /// The update to send to the standby.
-    pub(super) what: StandbyUpdate,
+    pub(super) update: StandbyUpdate,
     /// When the update was queued.
     pub(super) since: Instant,
     /// How soon the update must be sent.
@@ -122,7 +122,7 @@ pub(super) enum StandbyUpdate {
 impl StandbyUpdate {
     /// The update for a checkpoint written at `point`. `is_known` means that the standby has the preceding checkpoint
     /// and can apply a delta.
-    pub(super) fn at(
+    pub(super) fn for_checkpoint(
         point: CheckpointKind,
         is_known: bool,
         (number, written, bytes): (u32, Instant, Option<Bytes>),
@@ -134,7 +134,7 @@ impl StandbyUpdate {
         }
     }
 
-    fn bytes(&self) -> usize {
+    fn estimated_bytes(&self) -> usize {
         match self {
             Self::State { bytes, .. } | Self::Second { bytes, .. } => {
                 bytes.as_ref().map_or(TYPICAL_CHECKPOINT_BYTES, Bytes::len)
@@ -148,58 +148,60 @@ impl CheckpointStream {
     pub(super) fn new(node: NodeId) -> Self {
         Self {
             node,
-            waiting: Mutex::default(),
+            queue: Mutex::default(),
             sent: Mutex::default(),
-            batches: AtomicU64::new(0),
+            next_batch_number: AtomicU64::new(0),
             wake: Notify::new(),
-            lost: AtomicBool::new(false),
+            has_lost_batch: AtomicBool::new(false),
             lag: metrics::histogram!("tandem_checkpoint_lag_seconds"),
             waits: metrics::histogram!("tandem_checkpoint_wait_seconds"),
         }
     }
 
     /// Queues an update. Returns `false` if the queue is full.
-    pub(super) fn put(&self, call: CallId, mut item: QueuedStandbyUpdate) -> bool {
-        let mut waiting = self.waiting.lock();
-        let before = waiting.due();
+    pub(super) fn queue_update(&self, call: CallId, mut item: QueuedStandbyUpdate) -> bool {
+        let mut waiting = self.queue.lock();
+        let before = waiting.next_batch_due();
         // The runtime's timers fire up to a millisecond late, so an update that arrives after the due time wakes the
         // sender.
         let is_due =
-            item.urgency == StandbyUpdateUrgency::Awaited && waiting.brief_due.is_some_and(|due| due <= item.since);
+            item.urgency == StandbyUpdateUrgency::Awaited && waiting.urgent_due.is_some_and(|due| due <= item.since);
         let known = waiting.items.get(&call).map(|known| (known.urgency, known.since));
-        if known.is_some() && matches!(item.what, StandbyUpdate::Alive) {
+        if known.is_some() && matches!(item.update, StandbyUpdate::Alive) {
             return true;
         }
         // A CDR may be waiting for a release, and releases have their own limit.
         let is_expected =
-            matches!(item.what, StandbyUpdate::Forget(ticket) if ticket != ReplicaDeletionTicket::default());
+            matches!(item.update, StandbyUpdate::Forget(ticket) if ticket != ReplicaDeletionTicket::default());
         if known.is_none() && waiting.items.len() >= MAX_QUEUED_UPDATES_PER_STANDBY && !is_expected {
             metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints").increment(1);
             return false;
         }
-        if let (Some(_), StandbyUpdate::Acknowledged { number, written }) = (known, &item.what) {
+        if let (Some(_), StandbyUpdate::Acknowledged { number, written }) = (known, &item.update) {
             // The preceding checkpoint may still be queued, so merge both into a full one.
-            item.what = StandbyUpdate::State { number: *number, written: *written, bytes: None };
+            item.update = StandbyUpdate::State { number: *number, written: *written, bytes: None };
         }
         match (known, item.urgency) {
             // Effects that waited for an earlier checkpoint now wait for this one.
             (Some((StandbyUpdateUrgency::Awaited, since)), _) => {
-                (item.urgency, item.since) = (StandbyUpdateUrgency::Awaited, since)
+                item.urgency = StandbyUpdateUrgency::Awaited;
+                item.since = since;
             }
             (_, StandbyUpdateUrgency::Awaited) => {
-                let due =
-                    waiting.left.map_or(item.since, |left| item.since.max(left + URGENT_CHECKPOINT_BATCH_INTERVAL));
-                waiting.brief_due = waiting.brief_due.or(Some(due));
-                waiting.brief.push_back(call);
+                let due = waiting
+                    .last_batch_at
+                    .map_or(item.since, |left| item.since.max(left + URGENT_CHECKPOINT_BATCH_INTERVAL));
+                waiting.urgent_due = waiting.urgent_due.or(Some(due));
+                waiting.urgent.push_back(call);
             }
             (Some((StandbyUpdateUrgency::Gathered, _)), StandbyUpdateUrgency::Gathered) => {}
             (None, StandbyUpdateUrgency::Gathered) => {
-                waiting.soon.push_back((call, item.since + CHECKPOINT_BATCH_DELAY))
+                waiting.deferred.push_back((call, item.since + CHECKPOINT_BATCH_DELAY))
             }
         }
         waiting.updated = waiting.updated.max(item.since);
         waiting.items.insert(call, item);
-        let is_sooner = waiting.due().is_some_and(|due| before.is_none_or(|before| due < before));
+        let is_sooner = waiting.next_batch_due().is_some_and(|due| before.is_none_or(|before| due < before));
         drop(waiting);
         if is_sooner || is_due {
             self.wake.notify_one();
@@ -210,9 +212,9 @@ impl CheckpointStream {
     /// Queues the time at which all calls that the standby holds were still up. A standby that gets no keepalives holds
     /// no calls, and is sent nothing.
     pub(super) fn put_watermark(&self, watermark: Instant, now: Instant) {
-        let mut waiting = self.waiting.lock();
+        let mut waiting = self.queue.lock();
         if now.since(waiting.updated) <= MAX_REPLICA_KEEPALIVE_INTERVAL {
-            if waiting.due().is_none() {
+            if waiting.next_batch_due().is_none() {
                 self.wake.notify_one();
             }
             waiting.watermark =
@@ -221,54 +223,54 @@ impl CheckpointStream {
     }
 
     fn take_watermark(&self) -> Option<Instant> {
-        self.waiting.lock().watermark.take().map(|(watermark, _)| watermark)
+        self.queue.lock().watermark.take().map(|(watermark, _)| watermark)
     }
 
     /// When the next batch is due, or `None` if the queue is empty.
-    fn due(&self) -> Option<Instant> {
-        self.waiting.lock().due()
+    fn next_batch_due(&self) -> Option<Instant> {
+        self.queue.lock().next_batch_due()
     }
 
     /// Takes the next batch: the urgent updates, which SIP messages wait for, and other updates that have been queued
     /// long enough. If none is urgent, takes the others regardless of age.
-    fn batch(&self, now: Instant) -> Vec<(CallId, QueuedStandbyUpdate)> {
-        let mut waiting = self.waiting.lock();
-        let (mut batch, mut bytes) =
-            (Vec::with_capacity(waiting.items.len().min(MAX_CHECKPOINT_BATCH_PREALLOCATION)), 0);
+    fn take_batch(&self, now: Instant) -> Vec<(CallId, QueuedStandbyUpdate)> {
+        let mut waiting = self.queue.lock();
+        let mut batch = Vec::with_capacity(waiting.items.len().min(MAX_CHECKPOINT_BATCH_PREALLOCATION));
+        let mut bytes = 0;
         let mut add = |call, item: QueuedStandbyUpdate| {
-            bytes += 24 + item.what.bytes();
+            bytes += 24 + item.update.estimated_bytes();
             batch.push((call, item));
             bytes < MAX_CHECKPOINT_BATCH_BYTES
         };
         let mut has_room = true;
-        let takes_all = waiting.brief.is_empty();
-        while has_room && let Some(call) = waiting.brief.pop_front() {
+        let takes_all = waiting.urgent.is_empty();
+        while has_room && let Some(call) = waiting.urgent.pop_front() {
             has_room = waiting.items.remove(&call).is_none_or(|item| add(call, item));
         }
-        if waiting.brief.is_empty() {
-            waiting.brief_due = None;
+        if waiting.urgent.is_empty() {
+            waiting.urgent_due = None;
         }
         while has_room
             && let Some((call, _)) =
-                waiting.soon.pop_front_if(|(_, due)| takes_all || *due <= now + CHECKPOINT_BATCH_DELAY / 2)
+                waiting.deferred.pop_front_if(|(_, due)| takes_all || *due <= now + CHECKPOINT_BATCH_DELAY / 2)
         {
             has_room = waiting.items.remove(&call).is_none_or(|item| add(call, item));
         }
         if !batch.is_empty() {
-            waiting.left = Some(now);
+            waiting.last_batch_at = Some(now);
         }
         batch
     }
 
     /// Returns and clears the flag that a batch was lost.
-    pub(super) fn has_lost(&self) -> bool {
-        self.lost.swap(false, Ordering::Relaxed)
+    pub(super) fn take_lost_flag(&self) -> bool {
+        self.has_lost_batch.swap(false, Ordering::Relaxed)
     }
 }
 
 impl StandbyUpdateQueue {
-    fn due(&self) -> Option<Instant> {
-        [self.brief_due, self.soon.front().map(|(_, due)| *due), self.watermark.map(|(_, due)| due)]
+    fn next_batch_due(&self) -> Option<Instant> {
+        [self.urgent_due, self.deferred.front().map(|(_, due)| *due), self.watermark.map(|(_, due)| due)]
             .into_iter()
             .flatten()
             .min()
@@ -276,7 +278,7 @@ impl StandbyUpdateQueue {
 }
 
 /// Sends queued updates for as long as the stream is needed.
-pub(super) async fn run(host: impl ReplicationHost, stream: Arc<CheckpointStream>) {
+pub(super) async fn run_stream(host: impl ReplicationHost, stream: Arc<CheckpointStream>) {
     let mut flights = JoinSet::new();
     let timer = tokio::time::sleep(Duration::ZERO);
     tokio::pin!(timer);
@@ -284,16 +286,20 @@ pub(super) async fn run(host: impl ReplicationHost, stream: Arc<CheckpointStream
     let mut rings = None;
     loop {
         let is_free = flights.len() < MAX_CHECKPOINT_BATCHES_IN_FLIGHT;
-        let (now, due) = (supervise::now().mono, stream.due());
+        let now = supervise::now().mono;
+        let due = stream.next_batch_due();
         if is_free && due.is_some_and(|due| due <= now) {
-            let (batch, watermark) = (stream.batch(now), stream.take_watermark());
+            let batch = stream.take_batch(now);
+            let watermark = stream.take_watermark();
             // On a slow link, watermarks must leave room for checkpoints.
             if !batch.is_empty() || watermark.is_some() && flights.len() < MAX_CHECKPOINT_BATCHES_IN_FLIGHT / 2 {
-                launch(&mut flights, carry(host.clone(), Arc::clone(&stream), batch, watermark)).await;
+                start_sending(&mut flights, send_batch(host.clone(), Arc::clone(&stream), batch, watermark)).await;
             }
             continue;
         }
-        if let Some(at) = due.filter(|_| due != rings) {
+        if let Some(at) = due
+            && due != rings
+        {
             timer.as_mut().reset(tokio::time::Instant::now() + at.since(now));
             rings = due;
         }
@@ -308,7 +314,7 @@ pub(super) async fn run(host: impl ReplicationHost, stream: Arc<CheckpointStream
 /// Starts sending a batch of checkpoints, and polls that future once so that the batch is queued ahead of later ones.
 /// Spawned tasks may run out of order. A checkpoint could then arrive after the request to delete it, and the ended
 /// call could later be taken over.
-async fn launch(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Send + 'static) {
+async fn start_sending(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Send + 'static) {
     let mut flight = Box::pin(flight);
     let begun = poll_fn(|context| Poll::Ready(flight.as_mut().poll(context))).await;
     if begun.is_pending() {
@@ -316,13 +322,14 @@ async fn launch(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Se
     }
 }
 
-async fn carry(
+async fn send_batch(
     host: impl ReplicationHost,
     stream: Arc<CheckpointStream>,
     mut batch: Vec<(CallId, QueuedStandbyUpdate)>,
     watermark: Option<Instant>,
 ) {
-    let (now, mut pieces) = (supervise::now().mono, Vec::with_capacity(batch.len()));
+    let now = supervise::now().mono;
+    let mut pieces = Vec::with_capacity(batch.len());
     batch.retain(|(call, item)| {
         let what = to_wire(item, now);
         let is_sent = what.is_some();
@@ -332,40 +339,41 @@ async fn carry(
     if batch.is_empty() && watermark.is_none() {
         return;
     }
-    let incarnation = NodeIncarnation::of(host.cluster());
-    let batch_number = stream.batches.fetch_add(1, Ordering::Relaxed);
+    let incarnation = NodeIncarnation::of_this_node(host.cluster());
+    let batch_number = stream.next_batch_number.fetch_add(1, Ordering::Relaxed);
     if let Some(standby) = decompressing_incarnation(host.cluster(), stream.node) {
-        stream.sent.lock().compress([incarnation, standby], batch_number, now, &mut pieces);
+        stream.sent.lock().compress_batch([incarnation, standby], batch_number, now, &mut pieces);
     }
     let message = ReplicationMessage::Keep { incarnation, pieces };
     let message = TimedReplicationMessage::new(host.cluster(), now, message).with_watermark(watermark);
-    let answer = host.cluster().ask(stream.node, MessageKind::Checkpoint, message, CHECKPOINT_BATCH_ACK_TIMEOUT).await;
+    let answer =
+        host.cluster().ask_node(stream.node, MessageKind::Checkpoint, message, CHECKPOINT_BATCH_ACK_TIMEOUT).await;
     if batch.is_empty() {
         return;
     }
     let Some(RefusedCheckpointsReply { not }) = answer.as_deref().and_then(RefusedCheckpointsReply::decode) else {
-        return lose(&host, &stream, batch).await;
+        return on_batch_lost(&host, &stream, batch).await;
     };
-    stream.sent.lock().confirm(batch_number, batch.iter().map(|(call, _)| *call), &not);
+    stream.sent.lock().confirm_batch(batch_number, batch.iter().map(|(call, _)| *call), &not);
     record_waits(&stream, &batch);
     let mut driven = 0;
     for (call, item) in batch {
-        if let StandbyUpdate::Forget(ticket) = item.what
+        if let StandbyUpdate::Forget(ticket) = item.update
             && !not.contains(&call)
         {
-            host.replication().releases.confirm(&host, call, ticket);
+            host.replication().pending_deletions.confirm_deletion(&host, call, ticket);
         }
         let Some(waiter) = item.waiter else { continue };
-        match item.what {
+        match item.update {
             StandbyUpdate::State { number, .. }
             | StandbyUpdate::Second { number, .. }
             | StandbyUpdate::Acknowledged { number, .. }
                 if !not.contains(&call) =>
             {
-                if host.replication().confirm(&host, call, &*waiter, stream.node, number) {
+                if host.replication().on_checkpoint_stored(&host, call, &*waiter, stream.node, number) {
                     // Waking an actor costs more than processing the input, but spreads the work.
                     driven += 1;
-                    host.resume(call, driven <= MAX_INLINE_CALL_RESUMES);
+                    host.resume_call(call, driven <= MAX_INLINE_CALL_RESUMES);
                 }
             }
             // The standby has lost the call or is full. The next scan resends it.
@@ -375,8 +383,8 @@ async fn carry(
             | StandbyUpdate::Alive
                 if not.contains(&call) =>
             {
-                waiter.replica(|replica| replica.lost(stream.node));
-                stream.lost.store(true, Ordering::Relaxed);
+                waiter.with_replica_tracker(|replica| replica.note_replica_lost(stream.node));
+                stream.has_lost_batch.store(true, Ordering::Relaxed);
             }
             StandbyUpdate::State { .. }
             | StandbyUpdate::Second { .. }
@@ -396,7 +404,7 @@ fn record_waits(stream: &CheckpointStream, batch: &[(CallId, QueuedStandbyUpdate
     }
     for (_, item) in batch {
         // No SIP message waits for a secondary replica, whatever its urgency.
-        if item.urgency == StandbyUpdateUrgency::Awaited && !matches!(item.what, StandbyUpdate::Second { .. }) {
+        if item.urgency == StandbyUpdateUrgency::Awaited && !matches!(item.update, StandbyUpdate::Second { .. }) {
             stream.waits.record(waited(item));
         }
     }
@@ -407,19 +415,23 @@ fn decompressing_incarnation(cluster: &Cluster, node: NodeId) -> Option<NodeInca
     if cluster.mesh()?.protocol_of(node) < COMPRESSED_CHECKPOINT_PROTOCOL {
         return None;
     }
-    Some(NodeIncarnation { node, incarnation: cluster.replicated().member(node)?.incarnation })
+    Some(NodeIncarnation { node, incarnation: cluster.replicated_state().member(node)?.incarnation })
 }
 
 /// Handles a batch that the standby did not acknowledge. The next periodic scan resends its checkpoints. Deletion
 /// requests are requeued until acknowledged, or the standby could later take over a call that has ended.
-async fn lose(host: &impl ReplicationHost, stream: &CheckpointStream, batch: Vec<(CallId, QueuedStandbyUpdate)>) {
+async fn on_batch_lost(
+    host: &impl ReplicationHost,
+    stream: &CheckpointStream,
+    batch: Vec<(CallId, QueuedStandbyUpdate)>,
+) {
     metrics::counter!("tandem_checkpoint_batches_lost_total").increment(1);
     stream.sent.lock().clear();
-    stream.lost.store(true, Ordering::Relaxed);
-    for (call, item) in batch.into_iter().filter(|(_, item)| matches!(item.what, StandbyUpdate::Forget(_))) {
+    stream.has_lost_batch.store(true, Ordering::Relaxed);
+    for (call, item) in batch.into_iter().filter(|(_, item)| matches!(item.update, StandbyUpdate::Forget(_))) {
         // This replaces any later release in the queue, so it must carry the latest ticket.
-        if let Some(ticket) = host.replication().releases.expected(host, call, stream.node) {
-            stream.put(call, QueuedStandbyUpdate { what: StandbyUpdate::Forget(ticket), ..item });
+        if let Some(ticket) = host.replication().pending_deletions.pending_deletion(host, call, stream.node) {
+            stream.queue_update(call, QueuedStandbyUpdate { update: StandbyUpdate::Forget(ticket), ..item });
         }
     }
     tokio::time::sleep(CHECKPOINT_BATCH_RETRY_DELAY).await;
@@ -428,13 +440,13 @@ async fn lose(host: &impl ReplicationHost, stream: &CheckpointStream, batch: Vec
 /// Converts an update to its wire form. Returns `None` if the call no longer has a checkpoint, in which case another
 /// update follows.
 fn to_wire(item: &QueuedStandbyUpdate, now: Instant) -> Option<ReplicaUpdateKind> {
-    let newest = || item.waiter.as_ref()?.checkpoint(supervise::now());
+    let newest = || item.waiter.as_ref()?.latest_checkpoint(supervise::now());
     // The age must be that of the bytes that are sent, because the standby adds it to the talk time.
     let state = |bytes: &Option<Bytes>, written: Instant| {
         let (bytes, written) = bytes.clone().map(|bytes| (bytes, written)).or_else(newest)?;
         (!bytes.is_empty()).then(|| (bytes, millis(now.since(written))))
     };
-    Some(match &item.what {
+    Some(match &item.update {
         StandbyUpdate::State { number, written, bytes } => {
             let (bytes, age_ms) = state(bytes, *written)?;
             ReplicaUpdateKind::State { number: *number, age_ms, silent_ms: 0, bytes }

@@ -24,8 +24,8 @@ pub(crate) struct NodeIncarnation {
 
 impl NodeIncarnation {
     /// Identifies this node in its current incarnation (membership period).
-    pub(crate) fn of(cluster: &Cluster) -> Self {
-        Self { node: cluster.me(), incarnation: cluster.incarnation() }
+    pub(crate) fn of_this_node(cluster: &Cluster) -> Self {
+        Self { node: cluster.own_node_id(), incarnation: cluster.incarnation() }
     }
 
     /// Whether the incarnation has ended: its node was fenced, has rejoined or was removed.
@@ -133,14 +133,14 @@ impl TimedReplicationMessage {
     }
 
     /// When node `from` sent the message, by this node's clock.
-    pub(crate) fn sent(&self, cluster: &Cluster, from: NodeId) -> Instant {
+    pub(crate) fn sent_at(&self, cluster: &Cluster, from: NodeId) -> Instant {
         let transit_ms = cluster.mesh().zip(self.times).map_or(0, |(mesh, times)| {
             millis(mesh.transit_time(from, times.incarnation, Instant::from_micros(times.sent_us)))
         });
-        before(supervise::now().mono, transit_ms)
+        instant_before(supervise::now().mono, transit_ms)
     }
 
-    /// The watermark by this node's clock, given the result of [`Self::sent`].
+    /// The watermark by this node's clock, given the result of [`Self::sent_at`].
     pub(crate) fn watermark(&self, sent: Instant) -> Option<Instant> {
         let times = self.times.filter(|times| times.watermark_us > 0)?;
         sent.as_micros().checked_sub(times.sent_us.saturating_sub(times.watermark_us)).map(Instant::from_micros)
@@ -237,7 +237,7 @@ pub(crate) struct TakeoverClaimsReply {
     pub(crate) undecided: Vec<CallId>,
     /// Some calls on the node hold credit reservations not yet reported to the ledger. Older versions neither send nor
     /// read this field. If the query lists calls, from protocol 14: the node may have a pending CDR row of one of them.
-    #[serde(deserialize_with = "or_no")]
+    #[serde(deserialize_with = "deserialize_or_false")]
     pub(crate) owes: bool,
     /// The undecided calls that the node will take over once it reaches their parties. Since
     /// [`POSTPONED_TAKEOVER_PROTOCOL`], like the rest.
@@ -272,7 +272,7 @@ pub(crate) const POSTPONED_TAKEOVER_PROTOCOL: u32 = 20;
 /// The first inter-node protocol version whose draining nodes keep a call until both parties have moved.
 pub(crate) const GIVE_BACK_PROTOCOL: u32 = 22;
 
-fn or_no<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
+fn deserialize_or_false<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
     Ok(bool::deserialize(from).unwrap_or(false))
 }
 
@@ -282,7 +282,7 @@ pub(crate) fn millis(time: Duration) -> u32 {
 }
 
 /// The time `ms` milliseconds before `now`.
-pub(crate) fn before(now: Instant, ms: u32) -> Instant {
+pub(crate) fn instant_before(now: Instant, ms: u32) -> Instant {
     Instant::from_micros(now.as_micros().saturating_sub(u64::from(ms) * 1_000))
 }
 
@@ -314,7 +314,8 @@ mod tests {
         let message =
             ReplicationMessage::Keep { incarnation: NodeIncarnation { node: 4, incarnation: 5 }, pieces: Vec::new() };
         let times = Some(UpdateTimes { incarnation: 5, sent_us: 900, watermark_us: 0 });
-        let (timed, at) = (TimedReplicationMessage { message: message.clone(), times }, Instant::from_micros);
+        let timed = TimedReplicationMessage { message: message.clone(), times };
+        let at = Instant::from_micros;
         assert_eq!(timed.watermark(at(5_000)), None);
         for (encoding, watermark) in
             [(proto::BodyEncoding::Protobuf, Some(at(4_800))), (proto::BodyEncoding::Legacy, None)]

@@ -43,7 +43,7 @@ pub(super) struct UserWatchList {
 }
 
 impl UserWatchList {
-    pub(super) fn add(&mut self, user: &str, with_presence: bool) {
+    pub(super) fn add_user(&mut self, user: &str, with_presence: bool) {
         self.users.insert(user.into());
         self.presence.extend(with_presence.then(|| Box::<str>::from(user)));
     }
@@ -59,12 +59,12 @@ pub(super) struct WatchedUserActivity {
 
 impl WatchedUserActivity {
     /// A user's presence, given its latest publication.
-    pub(super) fn presence(&self, user: &str, published: Option<(u64, &Presence)>) -> Presence {
+    pub(super) fn presence_of(&self, user: &str, published: Option<(u64, &Presence)>) -> Presence {
         let is_in_call = self.calls.get(user).is_some_and(|state| state.engaged != BlfUserState::Rings);
         Presence::compose(published.map(|(_, presence)| presence), self.registered.contains(user), is_in_call)
     }
 
-    fn note(&mut self, user: &str, state: BlfState) {
+    fn note_call_state(&mut self, user: &str, state: BlfState) {
         if self.calls.get(user).is_none_or(|known| *known < state) {
             self.calls.insert(user.into(), state);
         }
@@ -77,29 +77,34 @@ pub(super) struct UserActivityReports(FxHashMap<NodeId, (Instant, WatchedUserAct
 
 impl UserActivityReports {
     /// Asks all nodes, and merges their reports.
-    pub(super) async fn poll(&mut self, calls: &Arc<Calls>, watched: &UserWatchList) -> WatchedUserActivity {
-        let (cluster, mut merged, mut asked) = (&calls.cluster, WatchedUserActivity::default(), JoinSet::new());
+    pub(super) async fn poll_all_nodes(&mut self, calls: &Arc<Calls>, watched: &UserWatchList) -> WatchedUserActivity {
+        let cluster = &calls.cluster;
+        let mut merged = WatchedUserActivity::default();
+        let mut asked = JoinSet::new();
         if watched.users.is_empty() {
             return merged;
         }
         let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
         for peer in peers.iter().filter(|peer| peer.is_up() && peer.linked && peer.protocol >= USER_ACTIVITY_PROTOCOL) {
-            let (cluster, question, node) = (Arc::clone(cluster), watched.clone(), peer.id);
+            let cluster = Arc::clone(cluster);
+            let question = watched.clone();
+            let node = peer.id;
             asked.spawn(async move {
                 Some((
                     node,
                     WatchedUserActivity::decode(
-                        &cluster.ask(node, MessageKind::Lines, question, USER_ACTIVITY_REPORT_TIMEOUT).await?,
+                        &cluster.ask_node(node, MessageKind::Lines, question, USER_ACTIVITY_REPORT_TIMEOUT).await?,
                     )?,
                 ))
             });
         }
-        let here = local(calls, watched.clone()).await.map(|report| (cluster.me(), report));
-        let (reports, now) = (asked.join_all().await, supervise::now().mono);
-        self.0.extend(reports.into_iter().flatten().chain(here).map(|(node, report)| (node, (now, report))));
+        let own_report = local_report(calls, watched.clone()).await.map(|report| (cluster.own_node_id(), report));
+        let reports = asked.join_all().await;
+        let now = supervise::now().mono;
+        self.0.extend(reports.into_iter().flatten().chain(own_report).map(|(node, report)| (node, (now, report))));
         self.0.retain(|_, (at, _)| now.since(*at) < USER_ACTIVITY_REPORT_TTL);
         for (_, report) in self.0.values() {
-            report.calls.iter().for_each(|(user, state)| merged.note(user, state.clone()));
+            report.calls.iter().for_each(|(user, state)| merged.note_call_state(user, state.clone()));
             merged.registered.extend(report.registered.iter().cloned());
         }
         merged
@@ -108,18 +113,20 @@ impl UserActivityReports {
 
 /// Those of `users` that are in a call on any node that responds in time.
 pub(crate) async fn busy_users(calls: &Arc<Calls>, users: UserNameSet) -> FxHashMap<Box<str>, BlfUserState> {
-    let activity =
-        UserActivityReports::default().poll(calls, &UserWatchList { users, presence: UserNameSet::default() }).await;
+    let activity = UserActivityReports::default()
+        .poll_all_nodes(calls, &UserWatchList { users, presence: UserNameSet::default() })
+        .await;
     activity.calls.into_iter().map(|(user, state)| (user, state.engaged)).collect()
 }
 
 /// Answers another node's poll; `None` if it cannot be decoded.
-pub(super) fn answer(calls: &Arc<Calls>, question: &[u8], reply: Option<ReplySender>) -> Option<()> {
+pub(super) fn answer_poll(calls: &Arc<Calls>, question: &[u8], reply: Option<ReplySender>) -> Option<()> {
     let (watched, reply) = UserWatchList::decode(question).zip(reply)?;
-    let (calls, encoding) = (Arc::clone(calls), proto::BodyEncoding::of(question));
+    let calls = Arc::clone(calls);
+    let encoding = proto::BodyEncoding::of(question);
     supervise::spawn(async move {
         // Without a response, the other node keeps using the last one for a while.
-        if let Some(activity) = local(&calls, watched).await {
+        if let Some(activity) = local_report(&calls, watched).await {
             reply.send(activity.encode(encoding));
         }
     });
@@ -127,33 +134,36 @@ pub(super) fn answer(calls: &Arc<Calls>, question: &[u8], reply: Option<ReplySen
 }
 
 /// This node's report; `None` on timeout.
-async fn local(
+async fn local_report(
     calls: &Arc<Calls>,
     UserWatchList { users, mut presence }: UserWatchList,
 ) -> Option<WatchedUserActivity> {
-    let here = Arc::clone(calls);
+    let shared_calls = Arc::clone(calls);
     let look = move || {
-        let (view, replicated, now) = (here.contexts.tables.view(), here.cluster.replicated(), supervise::now());
+        let view = shared_calls.contexts.tables.view();
+        let replicated = shared_calls.cluster.replicated_state();
+        let now = supervise::now();
         let is_registered = |aor: String| {
             let shard = replicated.shard(shard_of(&aor));
             // Other nodes may have outdated bindings.
-            let is_current = [shard.owner, shard.backup].contains(&Some(here.cluster.me())) || here.cluster.is_alone();
-            is_current && !here.effects.registrar.contacts.hops(&aor, now).is_empty()
+            let is_current = [shard.owner, shard.backup].contains(&Some(shared_calls.cluster.own_node_id()))
+                || shared_calls.cluster.is_isolated();
+            is_current && !shared_calls.effects.registrar.contacts.next_hops(&aor, now).is_empty()
         };
         presence.retain(|name| view.user(name).is_some_and(|user| is_registered(user_aor(user))));
         let mut activity = WatchedUserActivity { registered: presence, ..WatchedUserActivity::default() };
-        here.lines(|line| {
+        shared_calls.for_each_blf_user(|line| {
             if users.contains(&*line.user) {
                 let pickup = line.pickup.map(|[call_id, tag]| format!("{call_id} {tag}"));
-                activity.note(&line.user, BlfState { engaged: line.engaged, pickup });
+                activity.note_call_state(&line.user, BlfState { engaged: line.engaged, pickup });
             }
         });
         activity
     };
-    calls.scanning.run(USER_ACTIVITY_REPORT_TIMEOUT, look).await
+    calls.blf_scanner.run_job(USER_ACTIVITY_REPORT_TIMEOUT, look).await
 }
 
-fn listed(users: UserNameSet) -> Vec<String> {
+fn to_name_list(users: UserNameSet) -> Vec<String> {
     users.into_iter().map(String::from).collect()
 }
 
@@ -164,8 +174,12 @@ fn set_of(users: Vec<String>) -> UserNameSet {
 impl WireFormat for UserWatchList {
     type Protobuf = proto::WatchedUsers;
 
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
+
     fn into_protobuf(self) -> Self::Protobuf {
-        proto::WatchedUsers { users: listed(self.users), presence: listed(self.presence) }
+        proto::WatchedUsers { users: to_name_list(self.users), presence: to_name_list(self.presence) }
     }
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
@@ -176,8 +190,12 @@ impl WireFormat for UserWatchList {
 impl WireFormat for WatchedUserActivity {
     type Protobuf = proto::BusyUsers;
 
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
+
     fn into_protobuf(self) -> Self::Protobuf {
-        let mut busy = proto::BusyUsers { registered: listed(self.registered), ..Default::default() };
+        let mut busy = proto::BusyUsers { registered: to_name_list(self.registered), ..Default::default() };
         for (user, state) in self.calls {
             busy.pickups.extend(state.pickup.map(|pickup| (user.to_string(), pickup)));
             match state.engaged {

@@ -1,6 +1,6 @@
 //! Authenticates and answers SUBSCRIBE, PUBLISH, and the NOTIFY of an external voicemail server.
 
-use super::subscription::{EventPackage, Subscription, contact};
+use super::subscription::{EventPackage, Subscription, build_contact};
 use super::table::{SubscriptionRecord, SubscriptionRecordContent, SubscriptionTable};
 use super::{SUBSCRIPTION_TAG_PREFIX, Subscriptions, may_watch};
 use crate::{counters, random};
@@ -13,7 +13,7 @@ use schema::{Destination, Trunk, User};
 use sip::digest::{DigestAlgorithm, DigestVerdict};
 use sip::header::expires_seconds;
 use sip::uri::Uri;
-use sip::{Flow, Message, MessageBuilder, Method, Name};
+use sip::{Flow, Message, MessageBuilder, Method, Name, status};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,20 +29,20 @@ type SubscriptionRefusal = Option<Bytes>;
 /// A voicemail server's report, with the request to answer once it is committed.
 pub(super) type RelayedMwi = (Change, Message, Flow);
 
-fn response(request: &Message, code: u16, reason: Option<&str>) -> MessageBuilder {
+fn begin_response(request: &Message, code: u16, reason: Option<&str>) -> MessageBuilder {
     MessageBuilder::response(request, code, reason, &format!("s{:x}", random::seed()))
 }
 
-fn refuse(request: &Message, code: u16, reason: &str) -> SubscriptionRefusal {
-    Some(response(request, code, Some(reason)).finish())
+fn build_refusal(request: &Message, code: u16, reason: &str) -> SubscriptionRefusal {
+    Some(begin_response(request, code, Some(reason)).finish())
 }
 
-fn overloaded(request: &Message) -> SubscriptionRefusal {
-    counters::reject("overload");
-    Some(response(request, 503, None).header(Name::RetryAfter, 30).finish())
+fn build_overload_refusal(request: &Message) -> SubscriptionRefusal {
+    counters::count_rejection("overload");
+    Some(begin_response(request, status::SERVICE_UNAVAILABLE, None).header(Name::RetryAfter, 30).finish())
 }
 
-fn until(request: &Message, now: Instant) -> Instant {
+fn requested_expiry(request: &Message, now: Instant) -> Instant {
     now + Duration::from_secs(
         request
             .get(Name::Expires)
@@ -53,111 +53,128 @@ fn until(request: &Message, now: Instant) -> Instant {
 }
 
 /// Reads a body that must have this content type.
-fn body<T>(request: &Message, content_type: &str, parse: fn(&str) -> Option<T>) -> Result<T, SubscriptionRefusal> {
+fn parse_body<T>(
+    request: &Message,
+    content_type: &str,
+    parse: fn(&str) -> Option<T>,
+) -> Result<T, SubscriptionRefusal> {
     let declared = request.get(Name::ContentType).and_then(|value| value.split(';').next()).unwrap_or_default();
     if !declared.trim().eq_ignore_ascii_case(content_type) {
-        return Err(Some(response(request, 415, None).header(Name::Accept, content_type).finish()));
+        return Err(Some(
+            begin_response(request, status::UNSUPPORTED_MEDIA_TYPE, None).header(Name::Accept, content_type).finish(),
+        ));
     }
-    parse(&String::from_utf8_lossy(&request.body())).ok_or_else(|| refuse(request, 400, "Malformed Body"))
+    parse(&String::from_utf8_lossy(&request.body()))
+        .ok_or_else(|| build_refusal(request, status::BAD_REQUEST, "Malformed Body"))
 }
 
 impl Subscriptions {
     /// Whether a NOTIFY outside a dialog reports on a mailbox.
     pub(crate) fn is_mwi(request: &Message) -> bool {
-        request.get(Name::Event).and_then(EventPackage::of) == Some(EventPackage::MessageSummary)
+        request.get(Name::Event).and_then(EventPackage::from_event_header) == Some(EventPackage::MessageSummary)
     }
 
     /// Answers a SUBSCRIBE, a PUBLISH, or a NOTIFY that [`Self::is_mwi`].
-    pub(crate) fn serve(&self, request: &Message, flow: Flow) {
-        let (tables, package) = (&self.calls.contexts.tables, request.get(Name::Event).and_then(EventPackage::of));
+    pub(crate) fn handle_request(&self, request: &Message, flow: Flow) {
+        let tables = &self.calls.contexts.tables;
+        let package = request.get(Name::Event).and_then(EventPackage::from_event_header);
         // A stopping node would not replicate the record, and one without its tables knows no users.
-        let is_ready = !self.calls.stopping.load(Ordering::Relaxed) && tables.is_whole();
-        let (view, absolute) = (tables.view(), Flow { edge: self.calls.cluster.me(), ..flow });
+        let is_ready = !self.calls.is_stopping.load(Ordering::Relaxed) && tables.is_whole();
+        let view = tables.view();
+        let absolute = Flow { edge: self.calls.cluster.own_node_id(), ..flow };
         let outcome = match (request.method(), package) {
             _ if request.bytes().len() > MAX_SUBSCRIPTION_REQUEST_BYTES => {
-                Err(refuse(request, 513, "Message Too Large"))
+                Err(build_refusal(request, status::MESSAGE_TOO_LARGE, "Message Too Large"))
             }
-            (Method::Subscribe, _) if request.to_tag().is_some() => self.refresh(request, absolute),
-            _ if !is_ready => Err(refuse(request, 503, "Service Unavailable")),
-            (Method::Subscribe, Some(package)) => self.subscribe(&view, request, absolute, package),
-            (Method::Publish, Some(EventPackage::Presence)) => self.publish(&view, request, absolute),
+            (Method::Subscribe, _) if request.to_tag().is_some() => self.handle_refresh(request, absolute),
+            _ if !is_ready => Err(build_refusal(request, status::SERVICE_UNAVAILABLE, "Service Unavailable")),
+            (Method::Subscribe, Some(package)) => self.handle_initial_subscribe(&view, request, absolute, package),
+            (Method::Publish, Some(EventPackage::Presence)) => self.handle_publish(&view, request, absolute),
             (Method::Notify, Some(EventPackage::MessageSummary)) => self.relay_mwi(&view, request, flow),
-            _ => Err(Some(response(request, 489, None).header(Name::AllowEvents, EventPackage::ALLOW_EVENTS).finish())),
+            _ => Err(Some(
+                begin_response(request, status::BAD_EVENT, None)
+                    .header(Name::AllowEvents, EventPackage::ALLOW_EVENTS)
+                    .finish(),
+            )),
         };
         if let Err(Some(refusal)) = outcome {
-            self.clients.outlet.send_back(refusal, request, &flow);
+            self.clients.sip_sender.send_response(refusal, request, &flow);
         }
     }
 
     /// RFC 6665 §4.2.1.1.
-    fn subscribe(
+    fn handle_initial_subscribe(
         &self,
         view: &View,
         request: &Message,
         flow: Flow,
         package: EventPackage,
     ) -> Result<(), SubscriptionRefusal> {
-        let (subscriber, called) = (self.identify(view, request, &flow)?, called(request));
+        let subscriber = self.authenticate_phone(view, request, &flow)?;
+        let called = called_user(request);
         // Some phones subscribe to the number of their voicemail key.
         let is_own = package == EventPackage::MessageSummary && ["", Trunk::VOICEMAIL_NUMBER].contains(&&*called);
         let watched = users_named(view, CallOrigin::User(&subscriber), &called)
             .find(|user| may_watch(view, &subscriber.name, &user.name))
             .or(is_own.then_some(&subscriber))
-            .ok_or_else(|| refuse(request, 404, "Not Found"))?;
+            .ok_or_else(|| build_refusal(request, status::NOT_FOUND, "Not Found"))?;
         let mut table = self.table.lock();
         // After a lost response, the phone still expects a single dialog.
         let is_repeated = |record: &SubscriptionRecord| record.subscription().is_some_and(|it| it.is_begun_by(request));
-        if let Some((_, record)) = table.owned_by(&subscriber.name).find(|(_, record)| is_repeated(record)) {
-            self.accept(record, request, &flow);
+        if let Some((_, record)) = table.records_of_user(&subscriber.name).find(|(_, record)| is_repeated(record)) {
+            self.send_200(record, request, &flow);
             return Ok(());
         }
         let id = random::seed();
         let subscription =
             Subscription::new(request, flow, &format!("{SUBSCRIPTION_TAG_PREFIX}{id:016x}"), watched.name.clone());
-        let subscription = subscription.ok_or_else(|| refuse(request, 400, "No Contact"))?;
-        self.create(
+        let subscription = subscription.ok_or_else(|| build_refusal(request, status::BAD_REQUEST, "No Contact"))?;
+        self.create_record(
             &mut table,
             id,
             &subscriber,
             request,
             SubscriptionRecordContent::Subscription(Box::new(subscription)),
         )?;
-        table.get(id).into_iter().for_each(|record| self.accept(record, request, &flow));
+        table.get(id).into_iter().for_each(|record| self.send_200(record, request, &flow));
         Ok(())
     }
 
     /// RFC 6665 §4.2.1.2. Our random tag authenticates the request.
-    fn refresh(&self, request: &Message, flow: Flow) -> Result<(), SubscriptionRefusal> {
+    fn handle_refresh(&self, request: &Message, flow: Flow) -> Result<(), SubscriptionRefusal> {
         let id =
             request.to_tag().and_then(|tag| u64::from_str_radix(tag.strip_prefix(SUBSCRIPTION_TAG_PREFIX)?, 16).ok());
-        let (tables, now) = (&self.calls.contexts.tables, supervise::now().mono);
+        let tables = &self.calls.contexts.tables;
+        let now = supervise::now().mono;
         let refresh = |record: &mut SubscriptionRecord| {
             let known = record.subscription().filter(|it| now < record.until && it.dialog.matches(request))?;
             if tables.is_whole() && !may_watch(&tables.view(), &record.owner, &known.user) {
                 return None;
             }
-            if let Err(reject) = record.subscription_mut()?.refresh(request, flow) {
-                return Some(Err(refuse(request, reject.code, reject.reason)));
+            if let Err(reject) = record.subscription_mut()?.handle_refresh(request, flow) {
+                return Some(Err(build_refusal(request, reject.code, reject.reason)));
             }
-            (record.holder, record.until) = (flow.edge, until(request, now));
-            self.accept(record, request, &flow);
+            record.holder = flow.edge;
+            record.until = requested_expiry(request, now);
+            self.send_200(record, request, &flow);
             Some(Ok(()))
         };
-        let outcome = id.and_then(|id| self.table.lock().update(id, refresh));
-        outcome.unwrap_or_else(|| Err(refuse(request, 481, "Subscription Does Not Exist")))
+        let outcome = id.and_then(|id| self.table.lock().update_record(id, refresh));
+        outcome
+            .unwrap_or_else(|| Err(build_refusal(request, status::CALL_DOES_NOT_EXIST, "Subscription Does Not Exist")))
     }
 
     /// Sends the 200 while the table is locked, so that the NOTIFY cannot overtake it.
-    fn accept(&self, record: &SubscriptionRecord, request: &Message, flow: &Flow) {
+    fn send_200(&self, record: &SubscriptionRecord, request: &Message, flow: &Flow) {
         let tag = record.subscription().map_or("", |subscription| subscription.dialog.local_tag());
-        let answer = MessageBuilder::response(request, 200, None, tag)
+        let answer = MessageBuilder::response(request, status::OK, None, tag)
             .copy(request, &[Name::RecordRoute])
-            .header(Name::Contact, contact(flow, &self.clients.host(flow)))
+            .header(Name::Contact, build_contact(flow, &self.clients.advertised_address(flow)))
             .header(Name::Expires, record.seconds_left(supervise::now().mono));
-        self.clients.outlet.send_back(answer.finish(), request, flow);
+        self.clients.sip_sender.send_response(answer.finish(), request, flow);
     }
 
-    fn create(
+    fn create_record(
         &self,
         table: &mut SubscriptionTable,
         id: u64,
@@ -165,9 +182,12 @@ impl Subscriptions {
         request: &Message,
         content: SubscriptionRecordContent,
     ) -> Result<(), SubscriptionRefusal> {
-        let (holder, until) = (self.calls.cluster.me(), until(request, supervise::now().mono));
-        if !table.create(id, SubscriptionRecord { owner: owner.name.clone(), generation: 0, holder, until, content }) {
-            return Err(overloaded(request));
+        let holder = self.calls.cluster.own_node_id();
+        let until = requested_expiry(request, supervise::now().mono);
+        if !table
+            .create_record(id, SubscriptionRecord { owner: owner.name.clone(), generation: 0, holder, until, content })
+        {
+            return Err(build_overload_refusal(request));
         }
         self.woken.notify_one();
         Ok(())
@@ -175,26 +195,30 @@ impl Subscriptions {
 
     /// RFC 3903 §6. An entity-tag is the record's ID and generation. Only the ID has to match, so that a retransmission
     /// succeeds again.
-    fn publish(&self, view: &View, request: &Message, flow: Flow) -> Result<(), SubscriptionRefusal> {
-        let (user, now) = (self.identify(view, request, &flow)?, supervise::now().mono);
-        let called = called(request);
+    fn handle_publish(&self, view: &View, request: &Message, flow: Flow) -> Result<(), SubscriptionRefusal> {
+        let user = self.authenticate_phone(view, request, &flow)?;
+        let now = supervise::now().mono;
+        let called = called_user(request);
         if called != user.login() && !users_named(view, CallOrigin::User(&user), &called).any(|it| it.name == user.name)
         {
-            return Err(refuse(request, 403, "Not Your Address"));
+            return Err(build_refusal(request, status::FORBIDDEN, "Not Your Address"));
         }
         let presence =
-            request.has_body().then(|| body(request, Presence::CONTENT_TYPE, Presence::parse)).transpose()?;
+            request.has_body().then(|| parse_body(request, Presence::CONTENT_TYPE, Presence::parse)).transpose()?;
         let mut table = self.table.lock();
-        let rank = table.published(&user.name, now).map_or(0, |(rank, _)| rank + 1);
+        let rank = table.latest_publication(&user.name, now).map_or(0, |(rank, _)| rank + 1);
         let content = presence.map(|presence| SubscriptionRecordContent::Publication { rank, presence });
         let id = if let Some(tag) = request.get_other("SIP-If-Match") {
             let is_own =
                 |it: &SubscriptionRecord| it.owner == user.name && it.subscription().is_none() && now < it.until;
             let id = tag.split('.').next().and_then(|id| u64::from_str_radix(id, 16).ok());
             let id = id.filter(|id| table.get(*id).is_some_and(is_own));
-            let id = id.ok_or_else(|| refuse(request, 412, "Conditional Request Failed"))?;
-            table.update(id, |record| {
-                (record.holder, record.until) = (flow.edge, until(request, now));
+            let id = id.ok_or_else(|| {
+                build_refusal(request, status::CONDITIONAL_REQUEST_FAILED, "Conditional Request Failed")
+            })?;
+            table.update_record(id, |record| {
+                record.holder = flow.edge;
+                record.until = requested_expiry(request, now);
                 record.content = content?;
                 Some(())
             });
@@ -202,68 +226,87 @@ impl Subscriptions {
         } else {
             let transaction = (&user.name, request.call_id(), request.from_tag(), request.get(Name::CSeq));
             let id = BuildHasherDefault::<DefaultHasher>::default().hash_one(transaction);
-            self.create(&mut table, id, &user, request, content.ok_or_else(|| refuse(request, 400, "No Body"))?)?;
+            self.create_record(
+                &mut table,
+                id,
+                &user,
+                request,
+                content.ok_or_else(|| build_refusal(request, status::BAD_REQUEST, "No Body"))?,
+            )?;
             id
         };
         let record = table.get(id).ok_or(None)?;
-        let mut answer = response(request, 200, None).header(Name::Expires, record.seconds_left(supervise::now().mono));
+        let mut answer =
+            begin_response(request, status::OK, None).header(Name::Expires, record.seconds_left(supervise::now().mono));
         answer.add_as("SIP-ETag", format_args!("{id:x}.{:x}", record.generation));
-        self.clients.outlet.send_back(answer.finish(), request, &flow);
+        self.clients.sip_sender.send_response(answer.finish(), request, &flow);
         Ok(())
     }
 
     /// Queues the report of a voicemail server, which is authenticated like its calls.
     fn relay_mwi(&self, view: &View, request: &Message, flow: Flow) -> Result<(), SubscriptionRefusal> {
-        let proven = request.clone().proven_by(self.clients.outlet.transports.names(&flow));
-        let trunk = match self.calls.contexts.with(|cx| ::call::identify_trunk(cx, supervise::now(), &proven, &flow)) {
-            Ok(trunk) if trunk.mwi => trunk,
-            Ok(_) => return Err(refuse(request, 403, "MWI Not Enabled On This Trunk")),
-            Err(Some(challenge)) => {
-                return Err(Some(response(request, 401, None).header(Name::WwwAuthenticate, challenge).finish()));
-            }
-            Err(None) => return Err(refuse(request, 403, "Forbidden")),
-        };
-        let called = called(request);
+        let proven = request.clone().proven_by(self.clients.sip_sender.transports.names(&flow));
+        let trunk =
+            match self.calls.contexts.with_context(|cx| ::call::identify_trunk(cx, supervise::now(), &proven, &flow)) {
+                Ok(trunk) if trunk.mwi => trunk,
+                Ok(_) => return Err(build_refusal(request, status::FORBIDDEN, "MWI Not Enabled On This Trunk")),
+                Err(Some(challenge)) => {
+                    return Err(Some(
+                        begin_response(request, status::UNAUTHORIZED, None)
+                            .header(Name::WwwAuthenticate, challenge)
+                            .finish(),
+                    ));
+                }
+                Err(None) => return Err(build_refusal(request, status::FORBIDDEN, "Forbidden")),
+            };
+        let called = called_user(request);
         let in_domain = Uri::parse(request.uri()).and_then(|uri| view.user(&format!("{called}@{}", uri.host)));
         let user = in_domain
             .into_iter()
             .chain(users_named(view, CallOrigin::Trunk(&trunk), &called))
             .find(|user| trunk.account.is_none() || trunk.account == user.account)
-            .ok_or_else(|| refuse(request, 404, "Not Found"))?;
-        let summary = body(request, MwiSummary::CONTENT_TYPE, MwiSummary::parse)?;
+            .ok_or_else(|| build_refusal(request, status::NOT_FOUND, "Not Found"))?;
+        let summary = parse_body(request, MwiSummary::CONTENT_TYPE, MwiSummary::parse)?;
         let change = Change::Relay { user: user.name.clone(), summary };
-        self.relay.try_send((change, proven, flow)).map_err(|_| overloaded(request))
+        self.relay.try_send((change, proven, flow)).map_err(|_| build_overload_refusal(request))
     }
 
     /// Commits the reports of voicemail servers one at a time, so that a mailbox's last report stays.
-    pub(super) async fn commit_relayed(&self) -> String {
+    pub(super) async fn commit_relayed_mwi(&self) -> String {
         let mut queue = self.relayed.lock().await;
         while let Some((change, request, flow)) = queue.recv().await {
             let is_done = matches!(self.calls.contexts.tables.submit(change).await, Ok(ChangeOutcome::Done));
-            let answer = response(&request, if is_done { 200 } else { 503 }, None);
-            self.clients.outlet.send_back(answer.finish(), &request, &flow);
+            let answer = begin_response(&request, if is_done { status::OK } else { status::SERVICE_UNAVAILABLE }, None);
+            self.clients.sip_sender.send_response(answer.finish(), &request, &flow);
         }
         "the queue of relayed MWI is closed".to_owned()
     }
 
     /// Authenticates a phone by digest. An unknown username is treated like a wrong password.
-    fn identify(&self, view: &View, request: &Message, flow: &Flow) -> Result<Arc<User>, SubscriptionRefusal> {
+    fn authenticate_phone(
+        &self,
+        view: &View,
+        request: &Message,
+        flow: &Flow,
+    ) -> Result<Arc<User>, SubscriptionRefusal> {
         let uris = [request.from().and_then(|from| from.parsed_uri()), Uri::parse(request.uri())];
         let from = uris[0].as_ref().and_then(Uri::number).unwrap_or_default();
         let domain = view.auth_domain(&from, uris.iter().flatten().map(|uri| uri.host));
         let settings = self.calls.contexts.settings();
-        let exchange = settings.authenticate(view, supervise::now(), request, flow.remote.ip(), domain.realm());
+        let exchange =
+            settings.begin_digest_exchange(view, supervise::now(), request, flow.remote.ip(), domain.realm());
         let ask = |algorithm: DigestAlgorithm, stale: bool| {
             let challenge = exchange.challenge(algorithm, stale);
-            Some(response(request, 401, None).header(Name::WwwAuthenticate, challenge).finish())
+            Some(begin_response(request, status::UNAUTHORIZED, None).header(Name::WwwAuthenticate, challenge).finish())
         };
-        let refuse = |code| Some(response(request, code, None).finish());
+        let refuse = |code| Some(begin_response(request, code, None).finish());
         let Some(credentials) = exchange.credentials() else {
             return Err(ask(view.digest_of(&domain.qualify(&from)).unwrap_or_default(), false));
         };
         let login = credentials.username();
         let name = domain.qualify(&login);
-        let (user, least) = (view.user(&name), view.digest_of(&name).unwrap_or_default());
+        let user = view.user(&name);
+        let least = view.digest_of(&name).unwrap_or_default();
         match (
             exchange.verify(
                 &credentials,
@@ -274,17 +317,17 @@ impl Subscriptions {
         ) {
             (DigestVerdict::Valid { .. }, Some(user)) => Ok(Arc::clone(user)),
             (DigestVerdict::Stale, Some(_)) => Err(ask(least, true)),
-            (DigestVerdict::Malformed, _) => Err(refuse(400)),
+            (DigestVerdict::Malformed, _) => Err(refuse(status::BAD_REQUEST)),
             (DigestVerdict::Valid { .. } | DigestVerdict::Stale | DigestVerdict::Wrong, _) => {
-                counters::reject("wrong_digest");
+                counters::count_rejection("wrong_digest");
                 ::call::record_wrong_credentials(view, &exchange, &name);
-                Err(if exchange.monitor.is_throttled(flow.remote.ip()) { None } else { refuse(403) })
+                Err(if exchange.monitor.is_throttled(flow.remote.ip()) { None } else { refuse(status::FORBIDDEN) })
             }
         }
     }
 }
 
-fn called(request: &Message) -> String {
+fn called_user(request: &Message) -> String {
     Uri::parse(request.uri()).and_then(|uri| uri.number()).unwrap_or_default()
 }
 

@@ -17,7 +17,7 @@ impl Default for SerialExecutor {
 impl SerialExecutor {
     /// Runs the job on a blocking thread after earlier jobs finish. Returns `None` if that takes longer than
     /// `timeout`; a job that has started keeps running.
-    pub(super) async fn run<T: Send + 'static>(
+    pub(super) async fn run_job<T: Send + 'static>(
         &self,
         timeout: Duration,
         job: impl FnOnce() -> T + Send + 'static,
@@ -44,17 +44,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_job_that_hangs_holds_one_thread_and_no_caller_waits_for_ever() {
-        let (soon, late) = (Duration::from_millis(20), Duration::from_secs(60));
-        let (one, begun) = (SerialExecutor::default(), Arc::new(AtomicU32::new(0)));
+        let soon = Duration::from_millis(20);
+        let late = Duration::from_secs(60);
+        let one = SerialExecutor::default();
+        let begun = Arc::new(AtomicU32::new(0));
         let (release, hangs) = mpsc::channel::<()>();
-        assert_eq!(one.run(soon, move || hangs.recv().is_ok()).await, None);
+        assert_eq!(one.run_job(soon, move || hangs.recv().is_ok()).await, None);
         for _ in 0..5 {
             let begun = Arc::clone(&begun);
-            assert_eq!(one.run(soon, move || begun.fetch_add(1, Ordering::SeqCst)).await, None);
+            assert_eq!(one.run_job(soon, move || begun.fetch_add(1, Ordering::SeqCst)).await, None);
         }
         release.send(()).expect("it still waits");
         let counted = Arc::clone(&begun);
-        let others = one.run(late, move || counted.load(Ordering::SeqCst)).await;
+        let others = one.run_job(late, move || counted.load(Ordering::SeqCst)).await;
         assert_eq!(others, Some(0), "whoever has gone before its turn takes no thread");
     }
 }

@@ -8,7 +8,7 @@ use schema::Name as UserName;
 use sip::dialog::Dialog;
 use sip::dialog_info::{BlfDialogState, DIALOG_INFO_CONTENT_TYPE, dialog_info};
 use sip::message::Reject;
-use sip::{Flow, Message, Method, Name};
+use sip::{Flow, Message, Method, Name, status};
 
 /// An event package.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,7 +26,7 @@ impl EventPackage {
     pub(super) const ALLOW_EVENTS: &str = "dialog, message-summary, presence";
 
     /// Reads the value of an Event header.
-    pub(super) fn of(event: &str) -> Option<Self> {
+    pub(super) fn from_event_header(event: &str) -> Option<Self> {
         match &*event.split(';').next()?.trim().to_ascii_lowercase() {
             "dialog" => Some(Self::Dialog),
             "message-summary" => Some(Self::MessageSummary),
@@ -92,9 +92,11 @@ pub(super) struct PreparedNotify {
 impl Subscription {
     /// Creates a subscription from an initial SUBSCRIBE; `None` if it has no Contact.
     pub(super) fn new(request: &Message, flow: Flow, tag: &str, user: UserName) -> Option<Self> {
-        let (mut dialog, event) = (Dialog::uas(request, tag)?, request.get(Name::Event)?);
+        let mut dialog = Dialog::uas(request, tag)?;
+        let event = request.get(Name::Event)?;
         dialog.confirm_as_uas();
-        let (entity, package) = (request.uri().split([';', '?']).next()?.into(), EventPackage::of(event)?);
+        let entity = request.uri().split([';', '?']).next()?.into();
+        let package = EventPackage::from_event_header(event)?;
         Some(Self {
             user,
             entity,
@@ -114,20 +116,20 @@ impl Subscription {
     }
 
     /// Handles an in-dialog SUBSCRIBE, which makes this node the notifier.
-    pub(super) fn refresh(&mut self, request: &Message, flow: Flow) -> Result<(), Reject> {
+    pub(super) fn handle_refresh(&mut self, request: &Message, flow: Flow) -> Result<(), Reject> {
         request.cseq().map_or(Ok(()), |cseq| self.dialog.accept(cseq))?;
         self.dialog.refresh_target(request);
         if self.notifier.is_none() {
             self.dialog.take_over(0);
         }
         let is_sending = self.notifier.as_ref().is_some_and(|notifier| notifier.is_sending);
-        (self.flow, self.notifier) =
-            (flow, Some(LocalSubscriptionState { is_sending, ..LocalSubscriptionState::default() }));
+        self.flow = flow;
+        self.notifier = Some(LocalSubscriptionState { is_sending, ..LocalSubscriptionState::default() });
         Ok(())
     }
 
     /// Makes this node the notifier in place of one that has failed.
-    pub(super) fn adopt(&mut self) {
+    pub(super) fn become_notifier(&mut self) {
         self.dialog.take_over(0);
         self.notifier = Some(LocalSubscriptionState { is_adopted: true, ..LocalSubscriptionState::default() });
     }
@@ -147,7 +149,9 @@ impl Subscription {
         let LocalSubscriptionState { is_adopted, failures, .. } = self.notifier.take()?;
         let notifier = LocalSubscriptionState { reported: Some(state.clone()), is_sending: true, is_adopted, failures };
         self.notifier = (seconds > 0).then_some(notifier);
-        let (dialog, entity, event) = (self.dialog.clone(), self.entity.clone(), self.event.clone());
+        let dialog = self.dialog.clone();
+        let entity = self.entity.clone();
+        let event = self.event.clone();
         self.dialog.next_seq();
         Some(PreparedNotify {
             subscriber,
@@ -170,28 +174,31 @@ impl Subscription {
         match code {
             Some(200..300) => return false,
             // Another node has used higher CSeq numbers during a partition.
-            Some(500) if notifier.is_adopted || notifier.failures == 0 => self.dialog.take_over(0),
+            Some(status::SERVER_INTERNAL_ERROR) if notifier.is_adopted || notifier.failures == 0 => {
+                self.dialog.take_over(0)
+            }
             // The phone has yet to register elsewhere, or has just subscribed over a new flow.
             None if notifier.is_adopted || notifier.reported.is_none() => {}
             Some(_) | None => return self.notifier.take().is_some(),
         }
-        (notifier.reported, notifier.failures) = (None, notifier.failures + 1);
+        notifier.reported = None;
+        notifier.failures = notifier.failures + 1;
         false
     }
 }
 
 impl PreparedNotify {
     /// The phone's Contact.
-    pub(super) fn target(&self) -> &str {
+    pub(super) fn target_uri(&self) -> &str {
         self.dialog.remote_target()
     }
 
     /// Writes the request. `host` is our address on `flow`.
-    pub(super) fn write(mut self, flow: &Flow, host: &str, branch: &str) -> Bytes {
+    pub(super) fn write_request(mut self, flow: &Flow, host: &str, branch: &str) -> Bytes {
         // Like the CSeq, the version of a document keeps rising across takeovers.
         let version = self.dialog.local_seq();
         let via = format!("SIP/2.0/{} {host};branch={branch};rport", flow.transport.via_token());
-        let request = self.dialog.request(Method::Notify, via, Some(&contact(flow, host)), 70);
+        let request = self.dialog.request(Method::Notify, via, Some(&build_contact(flow, host)), 70);
         let standing = match (&self.state, self.seconds) {
             (NotifyState::Forbidden, _) => "terminated;reason=noresource".to_owned(),
             (NotifyState::Deactivated, _) => "terminated;reason=deactivated".to_owned(),
@@ -200,7 +207,9 @@ impl PreparedNotify {
         };
         let request = request.header(Name::Event, &self.event).header(Name::SubscriptionState, standing);
         let (content_type, body) = match &self.state {
-            NotifyState::Dialog(state) => (DIALOG_INFO_CONTENT_TYPE, lamp(&self.entity, version, state.as_ref(), host)),
+            NotifyState::Dialog(state) => {
+                (DIALOG_INFO_CONTENT_TYPE, write_dialog_info(&self.entity, version, state.as_ref(), host))
+            }
             NotifyState::Mailbox(summary) => (MwiSummary::CONTENT_TYPE, summary.to_string()),
             NotifyState::Presence(presence) => (Presence::CONTENT_TYPE, presence.document(&self.entity)),
             NotifyState::Forbidden | NotifyState::Deactivated => return request.finish(),
@@ -209,7 +218,7 @@ impl PreparedNotify {
     }
 }
 
-fn lamp(entity: &str, version: u32, state: Option<&BlfState>, host: &str) -> String {
+fn write_dialog_info(entity: &str, version: u32, state: Option<&BlfState>, host: &str) -> String {
     let progress = match state.map(|state| state.engaged) {
         None => BlfDialogState::Terminated,
         Some(BlfUserState::Calls) => BlfDialogState::Proceeding,
@@ -225,7 +234,7 @@ fn lamp(entity: &str, version: u32, state: Option<&BlfState>, host: &str) -> Str
 }
 
 /// Our Contact, which directs refreshes to this node.
-pub(super) fn contact(flow: &Flow, host: &str) -> String {
+pub(super) fn build_contact(flow: &Flow, host: &str) -> String {
     match flow.transport.is_reliable() {
         true => format!("<sip:lamp@{host};transport={}>", flow.transport.param()),
         false => format!("<sip:lamp@{host}>"),

@@ -85,20 +85,23 @@ impl SubscriptionTable {
     }
 
     /// A user's records with their IDs, including those that have just ended.
-    pub(super) fn owned_by<'a>(&'a self, user: &str) -> impl Iterator<Item = (u64, &'a SubscriptionRecord)> + use<'a> {
+    pub(super) fn records_of_user<'a>(
+        &'a self,
+        user: &str,
+    ) -> impl Iterator<Item = (u64, &'a SubscriptionRecord)> + use<'a> {
         self.by_owner.get(user).into_iter().flatten().filter_map(|id| Some((*id, self.get(*id)?)))
     }
 
     /// The subscriptions whose NOTIFYs this node sends.
-    pub(super) fn served(&self) -> impl Iterator<Item = (u64, &SubscriptionRecord, &Subscription)> {
+    pub(super) fn served_subscriptions(&self) -> impl Iterator<Item = (u64, &SubscriptionRecord, &Subscription)> {
         let all = self.records.iter().filter_map(|(id, (_, record))| Some((*id, record, record.subscription()?)));
         all.filter(|(.., subscription)| subscription.notifier.is_some())
     }
 
     /// The publication that a user has modified last, with its rank.
-    pub(super) fn published(&self, user: &str, now: Instant) -> Option<(u64, &Presence)> {
+    pub(super) fn latest_publication(&self, user: &str, now: Instant) -> Option<(u64, &Presence)> {
         // Publications come first, so the user's subscriptions are not visited.
-        let all = self.owned_by(user).map_while(|(id, record)| match &record.content {
+        let all = self.records_of_user(user).map_while(|(id, record)| match &record.content {
             SubscriptionRecordContent::Publication { rank, presence } => {
                 Some((now < record.until).then_some((*rank, id, presence)))
             }
@@ -113,16 +116,17 @@ impl SubscriptionTable {
     }
 
     /// Adds a record for a phone's request; `false` if there is no room.
-    pub(super) fn create(&mut self, id: u64, record: SubscriptionRecord) -> bool {
+    pub(super) fn create_record(&mut self, id: u64, record: SubscriptionRecord) -> bool {
         let of_user = self.by_owner.get(&record.owner).map_or(0, Vec::len);
-        let is_added =
-            self.held < MAX_SUBSCRIPTIONS_PER_NODE && of_user < MAX_SUBSCRIPTIONS_PER_USER && self.merge(id, record);
+        let is_added = self.held < MAX_SUBSCRIPTIONS_PER_NODE
+            && of_user < MAX_SUBSCRIPTIONS_PER_USER
+            && self.merge_record(id, record);
         self.held += usize::from(is_added);
         is_added
     }
 
     /// Stores a record unless a version at least as high is known; `false` if there is no room.
-    pub(super) fn merge(&mut self, id: u64, record: SubscriptionRecord) -> bool {
+    pub(super) fn merge_record(&mut self, id: u64, record: SubscriptionRecord) -> bool {
         let is_full = self.records.len() >= MAX_SUBSCRIPTION_RECORDS;
         match self.records.get_mut(&id) {
             Some((_, known)) if (known.generation, known.holder) >= (record.generation, record.holder) => return true,
@@ -134,12 +138,12 @@ impl SubscriptionTable {
                 self.records.insert(id, (0, record));
             }
         }
-        self.mark(id);
+        self.mark_changed(id);
         true
     }
 
     /// Changes a record. It gets a new generation if other nodes need the change, which most NOTIFYs do not.
-    pub(super) fn update<T>(
+    pub(super) fn update_record<T>(
         &mut self,
         id: u64,
         change: impl FnOnce(&mut SubscriptionRecord) -> Option<T>,
@@ -147,15 +151,16 @@ impl SubscriptionTable {
         let (_, record) = self.records.get_mut(&id)?;
         let replicated =
             |it: &SubscriptionRecord| (it.holder, it.until, it.subscription().map(|it| it.dialog.ceiling()));
-        let (before, result) = (replicated(record), change(record));
+        let before = replicated(record);
+        let result = change(record);
         if before != replicated(record) || record.subscription().is_none() {
             record.generation += 1;
-            self.mark(id);
+            self.mark_changed(id);
         }
         result
     }
 
-    fn mark(&mut self, id: u64) {
+    fn mark_changed(&mut self, id: u64) {
         let Some((change, _)) = self.records.get_mut(&id) else { return };
         self.changes += 1;
         self.by_change.remove(&std::mem::replace(change, self.changes));
@@ -163,26 +168,31 @@ impl SubscriptionTable {
     }
 
     pub(super) fn begin_notify(&mut self, id: u64, state: NotifyState, now: Instant) -> Option<PreparedNotify> {
-        self.update(id, |record| {
+        self.update_record(id, |record| {
             if matches!(state, NotifyState::Forbidden | NotifyState::Deactivated) {
                 record.until = now;
             }
-            let (subscriber, seconds) = (record.owner.clone(), record.seconds_left(now));
+            let subscriber = record.owner.clone();
+            let seconds = record.seconds_left(now);
             record.subscription_mut()?.begin_notify(subscriber, state, seconds)
         })
     }
 
     pub(super) fn end_notify(&mut self, id: u64, code: Option<u16>, now: Instant) {
-        self.update(id, |record| record.subscription_mut()?.end_notify(code).then(|| record.until = now));
+        self.update_record(id, |record| record.subscription_mut()?.end_notify(code).then(|| record.until = now));
     }
 
-    /// Stops serving all subscriptions, until [`Self::sweep`] takes them over.
-    pub(super) fn release(&mut self) {
+    /// Stops serving all subscriptions, until [`Self::expire_and_take_over`] takes them over.
+    pub(super) fn stop_serving_all(&mut self) {
         self.records.values_mut().filter_map(|(_, it)| it.subscription_mut()).for_each(|it| it.notifier = None);
     }
 
     /// Drops the records that ended long ago, and takes over the subscriptions that `is_orphan` selects.
-    pub(super) fn sweep(&mut self, (me, now): (NodeId, Instant), is_orphan: impl Fn(&SubscriptionRecord) -> bool) {
+    pub(super) fn expire_and_take_over(
+        &mut self,
+        (me, now): (NodeId, Instant),
+        is_orphan: impl Fn(&SubscriptionRecord) -> bool,
+    ) {
         let mut orphans = Vec::new();
         self.held = 0;
         self.records.retain(|id, (change, record)| {
@@ -199,9 +209,10 @@ impl SubscriptionTable {
             false
         });
         for id in orphans {
-            self.update(id, |record| {
-                (record.holder, record.generation) = (me, record.generation + SUBSCRIPTION_TAKEOVER_VERSION_STEP);
-                record.subscription_mut().map(Subscription::adopt)
+            self.update_record(id, |record| {
+                record.holder = me;
+                record.generation = record.generation + SUBSCRIPTION_TAKEOVER_VERSION_STEP;
+                record.subscription_mut().map(Subscription::become_notifier)
             });
         }
     }

@@ -3,8 +3,8 @@
 //! The node that serves a user's registration sends both: when they change, when a phone registers, and when it has
 //! acquired the shard, because the former node may have failed before sending them.
 
-use super::subscription::{EventPackage, contact};
-use super::{Subscriptions, mailbox};
+use super::subscription::{EventPackage, build_contact};
+use super::{Subscriptions, mailbox_summary};
 use crate::cluster::ShardOwner;
 use crate::registrations::{self, MwiRecipients, user_aor};
 use crate::{random, texts};
@@ -26,30 +26,34 @@ const TEXT_MWI_DELIVERY_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 impl Subscriptions {
     pub(super) async fn update_phones(self: &Arc<Self>) -> String {
-        let (tables, updates) = (&self.calls.contexts.tables, &self.calls.effects.registrar.updates);
-        let (mut notices, mut shards) = (tables.notices(), tables.cluster_watch());
-        let (mut running, mut busy) = (JoinSet::new(), FxHashSet::<UserName>::default());
-        let (mut checked, mut failed) = (FxHashMap::default(), FxHashMap::<UserName, MwiRecipients>::default());
+        let tables = &self.calls.contexts.tables;
+        let updates = &self.calls.effects.registrar.updates;
+        let mut notices = tables.notices();
+        let mut shards = tables.cluster_watch();
+        let mut running = JoinSet::new();
+        let mut busy = FxHashSet::<UserName>::default();
+        let mut checked = FxHashMap::default();
+        let mut failed = FxHashMap::<UserName, MwiRecipients>::default();
         let mut retry_at = Some(Instant::now() + TEXT_MWI_DELIVERY_RETRY_DELAY);
         loop {
             while busy.len() < MAX_PARALLEL_TEXT_MWI_DELIVERIES
-                && let Some((user, mwi)) = updates.take(|user| !busy.contains(user))
+                && let Some((user, mwi)) = updates.take_free_user(|user| !busy.contains(user))
             {
                 busy.insert(user.clone());
                 let this = Arc::clone(self);
-                running.spawn(async move { (this.update(&user, mwi).await, user) });
+                running.spawn(async move { (this.update_user(&user, mwi).await, user) });
             }
             let mut needs_retry = false;
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {
                     retry_at = None;
-                    failed.drain().for_each(|(user, mwi)| updates.add(user, mwi));
+                    failed.drain().for_each(|(user, mwi)| updates.add_user(user, mwi));
                     self.check_new_shards(&mut checked).await;
                 }
                 notice = notices.recv() => match notice {
-                    Ok(PhoneUpdateNotice::Text(user)) => updates.add(user, MwiRecipients::None),
-                    Ok(PhoneUpdateNotice::Mailbox(user)) => updates.add(user, MwiRecipients::All),
+                    Ok(PhoneUpdateNotice::Text(user)) => updates.add_user(user, MwiRecipients::None),
+                    Ok(PhoneUpdateNotice::Mailbox(user)) => updates.add_user(user, MwiRecipients::All),
                     Err(_) => (checked, needs_retry) = (FxHashMap::default(), true),
                 },
                 Ok(()) = shards.changed() => needs_retry = true,
@@ -57,7 +61,7 @@ impl Subscriptions {
                     let Ok((left, user)) = done else { return "the update of a phone has panicked".to_owned() };
                     busy.remove(&user);
                     if let Some(mwi) = left {
-                        failed.entry(user).and_modify(|known| *known = known.and(mwi)).or_insert(mwi);
+                        failed.entry(user).and_modify(|known| *known = known.merged_with(mwi)).or_insert(mwi);
                         needs_retry = true;
                     }
                 }
@@ -69,10 +73,12 @@ impl Subscriptions {
 
     /// Checks the users of each of this node's shards whose epoch is not in `checked`.
     async fn check_new_shards(&self, checked: &mut FxHashMap<u16, u32>) {
-        let (tables, replicated) = (&self.calls.contexts.tables, self.calls.cluster.replicated());
+        let tables = &self.calls.contexts.tables;
+        let replicated = self.calls.cluster.replicated_state();
         let mut new = FxHashSet::default();
         for (number, shard) in (0..).zip(replicated.shards()) {
-            if shard.owner == Some(self.calls.cluster.me()) && checked.insert(number, shard.epoch) != Some(shard.epoch)
+            if shard.owner == Some(self.calls.cluster.own_node_id())
+                && checked.insert(number, shard.epoch) != Some(shard.epoch)
             {
                 new.insert(number);
             }
@@ -83,15 +89,16 @@ impl Subscriptions {
         let users: Vec<Arc<User>> = tables.view().tables().users().values().cloned().collect();
         for user in users {
             if new.contains(&shard_of(&user_aor(&user))) {
-                self.calls.effects.registrar.updates.check(tables, &user.name, MwiRecipients::All);
+                self.calls.effects.registrar.updates.add_user_if_pending(tables, &user.name, MwiRecipients::All);
             }
             tokio::task::coop::consume_budget().await;
         }
     }
 
     /// Updates a user's phones, and returns what has to be tried again.
-    async fn update(&self, name: &str, mwi: MwiRecipients) -> Option<MwiRecipients> {
-        let (tables, cluster) = (&self.calls.contexts.tables, &self.calls.cluster);
+    async fn update_user(&self, name: &str, mwi: MwiRecipients) -> Option<MwiRecipients> {
+        let tables = &self.calls.contexts.tables;
+        let cluster = &self.calls.cluster;
         let user = Arc::clone(tables.view().user(name)?);
         let aor = user_aor(&user);
         match cluster.shard_owner(shard_of(&aor), supervise::now().mono) {
@@ -99,33 +106,36 @@ impl Subscriptions {
             ShardOwner::Of(_) => return None,
             ShardOwner::Unavailable => return Some(mwi),
         }
-        let hops = registrations::find(&self.calls.effects.registrar, &aor).await;
+        let hops = registrations::find_next_hops(&self.calls.effects.registrar, &aor).await;
         if mwi != MwiRecipients::None {
             let is_due = |flow: Flow| {
                 [MwiRecipients::All, MwiRecipients::At(flow.remote)].contains(&mwi) && !self.has_mwi(name, &flow)
             };
             let phones: Vec<NextHop> = hops.iter().filter(|hop| hop.flow.is_some_and(is_due)).cloned().collect();
-            let body = mailbox(tables, name).unwrap_or_default().to_string();
+            let body = mailbox_summary(tables, name).unwrap_or_default().to_string();
             let mut sent =
                 self.notify_each(&user, &phones, "message-summary", Some((MwiSummary::CONTENT_TYPE, body.as_bytes())));
             // A binding that is dead must not delay the other phones' next update.
             sent.join_next().await;
             sent.detach_all();
         }
-        (!texts::deliver(&self.clients, &user, &hops).await).then_some(MwiRecipients::None)
+        (!texts::deliver_stored_texts(&self.clients, &user, &hops).await).then_some(MwiRecipients::None)
     }
 
     /// Whether the phone at the end of a flow has subscribed to its own mailbox.
     fn has_mwi(&self, user: &str, flow: &Flow) -> bool {
-        let (table, now) = (self.table.lock(), supervise::now().mono);
-        let mut active = table.owned_by(user).filter_map(|(_, it)| it.subscription().filter(|_| now < it.until));
+        let table = self.table.lock();
+        let now = supervise::now().mono;
+        let mut active = table
+            .records_of_user(user)
+            .filter_map(|(_, record)| if now < record.until { record.subscription() } else { None });
         active
             .any(|it| it.package == EventPackage::MessageSummary && *it.user == *user && it.flow.remote == flow.remote)
     }
 
     /// Sends a NOTIFY outside any dialog to all of a user's phones, and returns how many have accepted it.
     pub(crate) async fn notify_phones(&self, user: &User, event: &str, body: Option<(&str, &[u8])>) -> usize {
-        let hops = registrations::find(&self.calls.effects.registrar, &user_aor(user)).await;
+        let hops = registrations::find_next_hops(&self.calls.effects.registrar, &user_aor(user)).await;
         let codes = self.notify_each(user, &hops, event, body).join_all().await;
         codes.into_iter().filter(|code| matches!(code, Some(200..300))).count()
     }
@@ -137,13 +147,14 @@ impl Subscriptions {
         event: &str,
         body: Option<(&str, &[u8])>,
     ) -> JoinSet<Option<u16>> {
-        self.clients.fork(Method::Notify, hops, |request: MessageBuilder, flow, host| {
-            let (address, seed) = (format!("<sip:{}@{}>", user.login(), user.domain().unwrap_or(host)), random::seed());
+        self.clients.send_to_each_contact(Method::Notify, hops, |request: MessageBuilder, flow, host| {
+            let address = format!("<sip:{}@{}>", user.login(), user.domain().unwrap_or(host));
+            let seed = random::seed();
             let request = request
                 .header(Name::From, format_args!("{address};tag={seed:x}"))
                 .header(Name::To, &address)
                 .header(Name::CallId, format_args!("n{seed:016x}"))
-                .header(Name::Contact, contact(flow, host))
+                .header(Name::Contact, build_contact(flow, host))
                 .header(Name::Event, event)
                 .header(Name::SubscriptionState, "terminated");
             match body {

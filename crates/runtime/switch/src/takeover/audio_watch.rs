@@ -48,7 +48,7 @@ impl Takeover {
         }
     }
 
-    pub(super) fn follow_audio(self: &Arc<Self>, now: Instant) {
+    pub(super) fn start_audio_watch_if_needed(self: &Arc<Self>, now: Instant) {
         let silent_nodes = self.silent_nodes.count_unexplained();
         let mut partition = self.audio.partition.lock();
         if silent_nodes > partition.silent_nodes {
@@ -72,13 +72,13 @@ impl Takeover {
     async fn request_audio_reports(&self) -> bool {
         tokio::time::sleep(AUDIO_WATCH_INTERVAL).await;
         let watches_all = self.connectivity(supervise::now().mono) != NodeConnectivity::Whole;
-        let mut calls = self.calls.list();
+        let mut calls = self.calls.list_calls();
         calls.retain(|(_, call)| {
             watches_all
                 || call.slot.is_in_doubt(self.cluster.incarnation())
-                || call.slot.turn().call().is_some_and(::call::Call::watches_audio)
+                || call.slot.lock_for_turn().call().is_some_and(::call::Call::watches_audio)
         });
-        let sessions = Vec::from_iter(calls.into_iter().filter_map(|(_, call)| call.slot.media()));
+        let sessions = Vec::from_iter(calls.into_iter().filter_map(|(_, call)| call.slot.relay_session()));
         for batch in sessions.chunks(AUDIO_WATCH_REQUESTS_PER_BATCH) {
             batch.iter().for_each(|session| self.effects.media.relay.report_quiet(*session));
             tokio::time::sleep(AUDIO_WATCH_BATCH_PAUSE).await;

@@ -36,49 +36,50 @@ impl Takeover {
         is_substitute: bool,
     ) -> OfferOutcome {
         let now = supervise::now().mono;
-        let may_act = if is_substitute { self.cluster.holds_lease(now) } else { self.cluster.acts_for(id.shard, now) };
+        let may_act =
+            if is_substitute { self.cluster.holds_lease(now) } else { self.cluster.may_serve_shard(id.shard, now) };
         // The sender deletes the checkpoint of an accepted call, so a call that cannot start here would be lost.
         let lease = if may_act && self.calls.can_start(id) { Lease::Held } else { Lease::Lost };
         // The failed node may itself only have waited for another.
-        let is_own = entry.former().unwrap_or(former).node == self.cluster.me();
+        let is_own = entry.awaited_former_node().unwrap_or(former).node == self.cluster.own_node_id();
         let input = if is_own { Input::OwnCheckpointReceived } else { Input::OfferReceived };
-        let action = self.find_state(id).next(input, lease).and_then(|transition| transition.action);
+        let action = self.find_ownership_state(id).next(input, lease).and_then(|transition| transition.action);
         if action == Some(Action::IgnoreOffer) {
             return OfferOutcome::Ignored;
         }
         if action == Some(Action::RefuseOfferAndCede) {
-            self.calls.deliver(id, CallMessage::Ownership(OwnershipMessage::Input(Input::TakenElsewhere)));
+            self.calls.deliver_message(id, CallMessage::Ownership(OwnershipMessage::Input(Input::TakenElsewhere)));
         }
         if action != Some(Action::Examine) {
             return OfferOutcome::Refused;
         }
         // A call that had ended before this node was fenced leaves the directory with its next message.
-        if self.calls.deliver(id, CallMessage::Timer) {
+        if self.calls.deliver_message(id, CallMessage::Timer) {
             return OfferOutcome::Refused;
         }
-        let newer = self.replicas.find_newer(former, id, entry);
+        let newer = self.replicas.find_newer_replica(former, id, entry);
         let outcome = self.examine_offer(former, id, newer.as_ref().unwrap_or(entry));
         if is_substitute && outcome == OfferOutcome::Taken {
-            self.cluster.reach.add_guest(id);
+            self.cluster.reachability.add_guest_call(id);
             metrics::counter!("tandem_calls_redirected_total", "stage" => "takeover").increment(1);
         }
         outcome
     }
 
     /// The state of a call on this node, apart from any replica of it.
-    fn find_state(&self, id: CallId) -> State {
-        if let Some(state) = self.postponed.find_state(id) {
+    fn find_ownership_state(&self, id: CallId) -> State {
+        if let Some(state) = self.postponed.find_ownership_state(id) {
             return state;
         }
-        if self.queue.has(id) {
+        if self.queue.has_call(id) {
             return State::Owner;
         }
-        if let Some(entry) = self.calls.find(id) {
-            return entry.slot().ownership_in(self.cluster.incarnation());
+        if let Some(entry) = self.calls.find_call(id) {
+            return entry.slot().ownership_in_incarnation(self.cluster.incarnation());
         }
         // A call that has left the directory without being abandoned has ended here.
         let records = &self.effects.records;
-        if records.is_deferred(id) || records.has_retaken(id) || records.has_published(id) {
+        if records.is_deferred(id) || records.has_taken_over_in_this_process(id) || records.has_published(id) {
             State::Finished
         } else {
             State::Absent
@@ -87,7 +88,7 @@ impl Takeover {
 
     fn examine_offer(self: &Arc<Self>, sender: NodeIncarnation, id: CallId, entry: &ReplicaEntry) -> OfferOutcome {
         let now = supervise::now();
-        let call = match self.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
+        let call = match self.contexts.restore_call(&entry.checkpoint_bytes(), now.mono.since(entry.written), now) {
             Ok(call) => Box::new(call),
             Err(error) => {
                 tracing::error!(call = %id, %error, "takeover: a checkpoint from a failed node is unreadable; the call is lost");
@@ -99,7 +100,7 @@ impl Takeover {
         if !call.is_answered() && !call.caller_has_dialog() && self.effects.records.waiting_duration_ms(id) > Some(0) {
             return OfferOutcome::Ignored;
         }
-        let former = entry.former().unwrap_or(sender);
+        let former = entry.awaited_former_node().unwrap_or(sender);
         let former_node = self.assess_former_node(former);
         let awaited = self.list_awaited_parties(former, former_node, &call);
         let claim = Claim {
@@ -109,7 +110,7 @@ impl Takeover {
             overdue: self.last_heartbeat(sender.node).since(entry.alive),
             awaited_parties: awaited.len(),
             parties: call.party_count(),
-            is_linked: !call.links().is_empty(),
+            is_linked: !call.linked_calls().is_empty(),
         };
         let mut state = State::Absent;
         let action = state.handle(claim.classify(), Lease::Held);
@@ -117,19 +118,19 @@ impl Takeover {
         if may_continue && !self.reserve_ports(former, &call, claim.age) {
             return OfferOutcome::Refused;
         }
-        if let Some(invite) = call.invite() {
+        if let Some(invite) = call.pending_caller_invite() {
             self.invites.insert(invite);
         }
         let has_unasked_owner = self.has_unasked_owner(sender, id);
-        let was_postponed_elsewhere = entry.former().is_some();
+        let was_postponed_elsewhere = entry.awaited_former_node().is_some();
         let origin = TakeoverOrigin { former, entry: entry.clone(), has_unasked_owner, was_postponed_elsewhere };
         if action == Some(Action::TakeOver) {
             let slot = self.create_slot(&call, state);
-            self.enqueue(origin, RestoredCall { call, slot, messages: Vec::new(), since: now.mono });
+            self.enqueue_takeover(origin, RestoredCall { call, slot, messages: Vec::new(), since: now.mono });
         } else if action == Some(Action::EndParties) {
             self.end_parties(*call, entry.alive);
         } else if state.is_postponed() {
-            self.postpone(origin, call, state, awaited);
+            self.postpone_takeover(origin, call, state, awaited);
         }
         if may_continue {
             return OfferOutcome::Taken;
@@ -141,18 +142,18 @@ impl Takeover {
 
     /// Whether a node that is down may have taken the call over from `sender`, and have written its final CDR.
     fn has_unasked_owner(&self, sender: NodeIncarnation, id: CallId) -> bool {
-        let replicated = self.cluster.replicated();
+        let replicated = self.cluster.replicated_state();
         let owners = self.describe_failed_node(sender).interim_owners(id.epoch, replicated.shard(id.shard));
         sender.is_over(&replicated)
-            && owners.into_iter().any(|node| node != self.cluster.me() && !self.cluster.is_up(node))
+            && owners.into_iter().any(|node| node != self.cluster.own_node_id() && !self.cluster.is_up(node))
     }
 
     fn assess_former_node(&self, former: NodeIncarnation) -> FormerNode {
-        let reach = &self.cluster.reach;
-        if former.node == self.cluster.me() || reach.is_unreachable(former.node) {
+        let reach = &self.cluster.reachability;
+        if former.node == self.cluster.own_node_id() || reach.is_unreachable(former.node) {
             return FormerNode::NotServing;
         }
-        if !former.is_over(&self.cluster.replicated()) {
+        if !former.is_over(&self.cluster.replicated_state()) {
             let has_lost_uplink = reach.report_matches(former.node, |report| report.is_lost);
             return if has_lost_uplink { FormerNode::NotServing } else { FormerNode::Draining };
         }
@@ -183,16 +184,19 @@ impl Takeover {
     /// Reserves the ports for a call of the node `former`, last known to be up `age` ago. Returns `false` if there are
     /// too few and the call is better off elsewhere: on its draining node, or on a node that has ports.
     fn reserve_ports(&self, former: NodeIncarnation, call: &Call, age: Duration) -> bool {
-        if self.effects.media.reserve(call.id(), call.port_pairs()) {
+        if self.effects.media.reserve_port_pairs(call.id(), call.relay_port_pair_count()) {
             return true;
         }
         let cluster = &self.cluster;
-        cluster.reach.changed.notify_one();
-        if !former.is_over(&cluster.replicated()) {
+        cluster.reachability.changed.notify_one();
+        if !former.is_over(&cluster.replicated_state()) {
             return false;
         }
-        let has_ports = |node| node != cluster.me() && !cluster.reach.report_matches(node, |report| report.is_full);
+        let has_ports =
+            |node| node != cluster.own_node_id() && !cluster.reachability.report_matches(node, |report| report.is_full);
         // An emergency call can use the ports that are kept for it.
-        call.is_emergency() || age >= TAKEOVER_MEDIA_PORT_TIMEOUT || !cluster.in_service().into_iter().any(has_ports)
+        call.is_emergency()
+            || age >= TAKEOVER_MEDIA_PORT_TIMEOUT
+            || !cluster.nodes_in_service().into_iter().any(has_ports)
     }
 }

@@ -64,7 +64,7 @@ impl Takeover {
     /// Returns the calls whose fate is not known yet.
     async fn end_located_calls(&self, calls: Vec<CrashedCall>) -> Vec<CrashedCall> {
         let mut locations = Vec::new();
-        if self.cluster.parts() == 1 {
+        if self.cluster.quota_member_count() == 1 {
             locations.resize(calls.len(), Location::Unclaimed);
         } else if self.lease() == Lease::Held {
             for page in calls.chunks(CALLS_PER_TAKEOVER_QUERY) {
@@ -83,10 +83,11 @@ impl Takeover {
             if index % CRASHED_CALLS_PER_BATCH == 0 {
                 tokio::time::sleep(CRASHED_CALL_BATCH_PAUSE).await;
             }
-            if transition.action == Some(Action::TearDown) && self.calls.find(crashed.id).is_none() {
+            if transition.action == Some(Action::TearDown) && self.calls.find_call(crashed.id).is_none() {
                 self.start_teardown(&crashed);
             } else if let Ok((mut call, _)) = self.restore_teardown(&crashed.teardown, false) {
-                let teardowns = std::iter::from_fn(|| call.poll_effect()).filter_map(StoredTeardown::of).collect();
+                let teardowns =
+                    std::iter::from_fn(|| call.poll_effect()).filter_map(StoredTeardown::from_effect).collect();
                 self.store_teardowns(crashed.id, crashed.takeovers, teardowns);
             }
             check_stored(self.effects.records.delete_teardown(crashed.id));
@@ -97,15 +98,15 @@ impl Takeover {
     /// Starts a call that only ends the dialogs. Unlike a stored BYE, it waits for a party that must reconnect.
     fn start_teardown(&self, crashed: &CrashedCall) {
         // The other nodes may have forgotten a takeover, so only the parties can tell whether there was one.
-        let may_have_ended = self.cluster.parts() > 1;
+        let may_have_ended = self.cluster.quota_member_count() > 1;
         let Ok((call, invite)) = self.restore_teardown(&crashed.teardown, may_have_ended) else { return };
         let slot = Arc::new(CallSlot::new(invite.and_then(|invite| self.calls.invite_key(&invite))));
-        if !self.calls.start(crashed.id, slot, Box::new(call), supervise::now().mono) {
+        if !self.calls.start_call(crashed.id, slot, Box::new(call), supervise::now().mono) {
             count_takeover("refused");
         }
     }
 
     fn restore_teardown(&self, teardown: &[u8], may_have_ended: bool) -> Result<(Call, Option<Bytes>), ::call::Error> {
-        self.contexts.with(|cx| Call::tear_down(teardown, may_have_ended, cx, supervise::now()))
+        self.contexts.with_context(|cx| Call::tear_down(teardown, may_have_ended, cx, supervise::now()))
     }
 }

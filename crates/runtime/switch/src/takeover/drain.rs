@@ -77,7 +77,7 @@ impl Takeover {
             self.drain.probes.lock().clear();
         }
         if is_draining && !was_draining {
-            for (_, call) in self.calls.list().iter().filter(|(_, call)| call.slot.ownership().is_unmovable()) {
+            for (_, call) in self.calls.list_calls().iter().filter(|(_, call)| call.slot.ownership().is_unmovable()) {
                 send_input(call, Input::DrainBegan);
             }
         }
@@ -92,8 +92,8 @@ impl Takeover {
     }
 
     fn is_draining(&self) -> bool {
-        let replicated = self.cluster.replicated();
-        replicated.member(self.cluster.me()).is_some_and(|member| member.liveness == Liveness::Draining)
+        let replicated = self.cluster.replicated_state();
+        replicated.member(self.cluster.own_node_id()).is_some_and(|member| member.liveness == Liveness::Draining)
     }
 
     /// Makes one pass over this node's calls, and moves those that can move.
@@ -103,7 +103,7 @@ impl Takeover {
         // Calls without an uplink are silent, so only the nodes that take them over set the pace.
         let has_lost_uplink = self.cluster.has_lost_uplink();
         let batch_size = if has_lost_uplink { URGENT_DRAIN_CALLS_PER_BATCH } else { DRAIN_CALLS_PER_BATCH };
-        for batch in self.calls.list().chunks(batch_size) {
+        for batch in self.calls.list_calls().chunks(batch_size) {
             if !self.is_draining() {
                 return;
             }
@@ -117,7 +117,7 @@ impl Takeover {
     /// Moves those of the given calls that can move now. Returns whether there were any.
     async fn move_batch(self: &Arc<Self>, batch: &[(CallId, CallRef)]) -> bool {
         let is_urgent = self.cluster.has_lost_uplink() || self.drain.is_urgent.load(Ordering::Relaxed);
-        let candidates = self.list_candidates(batch);
+        let candidates = self.list_movable_calls(batch);
         let mut inputs = vec![Some(Input::UrgentDrain); candidates.len()];
         if !is_urgent {
             inputs = self.probe_calls(candidates.iter().map(|(_, call, _)| *call).collect()).await;
@@ -126,9 +126,9 @@ impl Takeover {
         let mut packed: BTreeMap<Successor, Vec<PackedCall>> = BTreeMap::new();
         for ((id, call, owner), input) in candidates.into_iter().zip(inputs) {
             let Some(input) = input else { continue };
-            let Some(checkpoint) = pack(call, input).await else { continue };
-            let successor = chooser.choose(owner, id, &checkpoint);
-            if successor.node == self.cluster.me() {
+            let Some(checkpoint) = request_handover_checkpoint(call, input).await else { continue };
+            let successor = chooser.choose_successor(owner, id, &checkpoint);
+            if successor.node == self.cluster.own_node_id() {
                 send_input(call, Input::OfferRefused);
             } else {
                 packed.entry(successor).or_default().push(PackedCall { id, call: call.clone(), checkpoint });
@@ -142,17 +142,18 @@ impl Takeover {
     }
 
     /// The calls of a batch that another node could take now, each with the owner of its shard.
-    fn list_candidates<'b>(&self, batch: &'b [(CallId, CallRef)]) -> Vec<(CallId, &'b CallRef, NodeId)> {
+    fn list_movable_calls<'b>(&self, batch: &'b [(CallId, CallRef)]) -> Vec<(CallId, &'b CallRef, NodeId)> {
         let cluster = &self.cluster;
-        let replicated = cluster.replicated();
-        let is_full = |node| cluster.reach.report_matches(node, |report| report.is_full);
-        let are_all_full = cluster.in_service().into_iter().all(is_full);
+        let replicated = cluster.replicated_state();
+        let is_full = |node| cluster.reachability.report_matches(node, |report| report.is_full);
+        let are_all_full = cluster.nodes_in_service().into_iter().all(is_full);
         let mut candidates = Vec::new();
         for (id, call) in batch {
             let Some(owner) = replicated.shard(id.shard).owner else { continue };
             // Shards move in paced steps. A silent call does not wait for its own, but goes to a substitute.
-            let is_ready = if owner == cluster.me() { cluster.has_lost_uplink() } else { cluster.is_up(owner) };
-            if is_ready && !(are_all_full && call.slot.media().is_some()) {
+            let is_ready =
+                if owner == cluster.own_node_id() { cluster.has_lost_uplink() } else { cluster.is_up(owner) };
+            if is_ready && !(are_all_full && call.slot.relay_session().is_some()) {
                 candidates.push((*id, call, owner));
             }
         }
@@ -188,10 +189,11 @@ impl Takeover {
 
     /// `None` if the call cannot move now in any case.
     fn list_parties_to_probe(&self, call: &CallRef) -> Option<Vec<PartyToReachOnTakeover>> {
-        let transition = call.slot.ownership_in(self.cluster.incarnation()).next(Input::Drain, self.lease())?;
-        let turn = call.slot.turn();
+        let transition =
+            call.slot.ownership_in_incarnation(self.cluster.incarnation()).next(Input::Drain, self.lease())?;
+        let turn = call.slot.lock_for_turn();
         let call = turn.call()?;
-        let may_move = transition.action == Some(Action::ProbeParties) && call.is_quiet();
+        let may_move = transition.action == Some(Action::ProbeParties) && call.is_ready_to_move();
         may_move.then(|| call.remote_parties(&self.contexts.locals))
     }
 
@@ -203,11 +205,11 @@ impl Takeover {
             return None;
         }
         probes.insert(party.flow, PartyProbe { at: now, has_response: false });
-        let party = PartyToReachOnTakeover { direct: Some(party.flow), is_tied: false, ..party.clone() };
+        let party = PartyToReachOnTakeover { direct_flow: Some(party.flow), is_tied: false, ..party.clone() };
         let takeover = Arc::clone(self);
         Some(supervise::spawn(async move {
             let is_wanted = || takeover.is_draining();
-            let search = takeover.search(None, &party, is_wanted, is_wanted);
+            let search = takeover.search_for_flow(None, &party, is_wanted, is_wanted);
             if let Ok(Some(_)) = tokio::time::timeout(DRAIN_PROBE_VALIDITY, search).await {
                 let probe = PartyProbe { at: supervise::now().mono, has_response: true };
                 takeover.drain.probes.lock().insert(party.flow, probe);
@@ -224,7 +226,7 @@ impl Takeover {
                 what: ReplicaUpdateKind::State { number: u32::MAX, age_ms: 0, silent_ms: 0, bytes },
             }
         };
-        let offer = successor.offer(self.incarnation(), true, calls.iter().map(piece).collect());
+        let offer = successor.build_offer(self.own_incarnation(), true, calls.iter().map(piece).collect());
         let refused = self.send_offer(successor.node, supervise::now().mono, offer).await;
         for PackedCall { id, call, .. } in calls {
             let mut input = input_for_reply(refused.as_deref(), id);
@@ -266,7 +268,7 @@ fn send_input(call: &CallRef, input: Input) {
 }
 
 /// Reports an input to a call, and returns its checkpoint if it is to be handed over. The call then stops sending.
-async fn pack(call: &CallRef, input: Input) -> Option<Bytes> {
+async fn request_handover_checkpoint(call: &CallRef, input: Input) -> Option<Bytes> {
     let (reply, checkpoint) = tokio::sync::oneshot::channel();
     if !call.cast(CallMessage::Ownership(OwnershipMessage::Drain { input, reply: reply.into() })) {
         return None;

@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 /// The calls that run on this node.
 pub(crate) trait LocalCalls: Send + Sync {
-    fn find(&self, id: CallId) -> Option<CallDirectoryEntry>;
+    fn find_call(&self, id: CallId) -> Option<CallDirectoryEntry>;
     /// All calls that have an actor.
-    fn list(&self) -> Vec<(CallId, CallRef)>;
+    fn list_calls(&self) -> Vec<(CallId, CallRef)>;
     /// The key under which a call with this initial INVITE is found.
     fn invite_key(&self, invite: &[u8]) -> Option<InviteKey>;
     fn has_invite(&self, key: InviteKey) -> bool;
@@ -21,13 +21,13 @@ pub(crate) trait LocalCalls: Send + Sync {
     fn can_start(&self, id: CallId) -> bool;
     /// Starts a restored call that was last known to be up at `alive`. Returns `false` if it cannot start, or is here
     /// already.
-    fn start(&self, id: CallId, slot: Arc<CallSlot>, call: Box<Call>, alive: Instant) -> bool;
+    fn start_call(&self, id: CallId, slot: Arc<CallSlot>, call: Box<Call>, alive: Instant) -> bool;
     /// Releases what the slot of a call that did not start holds, including its replica.
-    fn discard(&self, id: CallId, slot: &CallSlot);
+    fn discard_slot(&self, id: CallId, slot: &CallSlot);
     /// Queues a message for a call. Returns `false` if the call is not here.
-    fn deliver(&self, id: CallId, message: CallMessage) -> bool;
+    fn deliver_message(&self, id: CallId, message: CallMessage) -> bool;
     /// Sends another node's checkpoint of a call to this node's standby.
-    fn replicate(&self, id: CallId, slot: &CallSlot, entry: &ReplicaEntry, alive: Instant);
+    fn replicate_entry(&self, id: CallId, slot: &CallSlot, entry: &ReplicaEntry, alive: Instant);
     /// Asks the call's standbys to delete its checkpoint.
     fn release_replica(&self, id: CallId, slot: &CallSlot);
     /// When a new request last had to wait, which slows takeovers down.

@@ -53,23 +53,24 @@ pub(crate) struct DuplicateInviteFilter {
 impl DuplicateInviteFilter {
     /// Records the INVITE of a call that this node takes over, or leaves to another.
     pub(crate) fn insert(&self, invite: &[u8]) {
-        self.extend(UnparsedMessagePeek::of(invite).map(|peek| hash(&peek.whole())));
+        self.add_hashes(UnparsedMessagePeek::of(invite).map(|peek| hash_invite(&peek.whole())));
     }
 
     /// Records the INVITE of a new call if its caller would retransmit it to another node.
     pub(crate) fn note_forwarded(&self, key: InviteKey, peek: &UnparsedMessagePeek<'_>, flow: Flow) {
         if flow.edge != 0 && !flow.transport.is_reliable() {
-            self.forwarded.lock().push_back((supervise::now().mono, key, hash(peek)));
+            self.forwarded.lock().push_back((supervise::now().mono, key, hash_invite(peek)));
         }
     }
 
-    fn extend(&self, hashes: impl IntoIterator<Item = u64>) {
-        let (mut state, now) = (self.state.lock(), supervise::now().mono);
+    fn add_hashes(&self, hashes: impl IntoIterator<Item = u64>) {
+        let mut state = self.state.lock();
+        let now = supervise::now().mono;
         state.taken.extend(hashes.into_iter().map(|hash| (hash, now)));
         self.is_active.store(true, Ordering::Release);
     }
 
-    pub(super) fn expire(&self, now: Instant) {
+    pub(super) fn remove_expired(&self, now: Instant) {
         let mut state = self.state.lock();
         state.taken.retain(|_, since| now.since(*since) < INVITE_RETRANSMISSION_WINDOW);
         self.is_active.store(state.held.is_some() || !state.taken.is_empty(), Ordering::Release);
@@ -80,21 +81,22 @@ impl DuplicateInviteFilter {
 
     /// Whether a node is known to have taken over the call of an INVITE.
     pub(crate) fn is_taken(&self, peek: &UnparsedMessagePeek<'_>) -> bool {
-        self.state.lock().taken.contains_key(&hash(peek))
+        self.state.lock().taken.contains_key(&hash_invite(peek))
     }
 
     /// Whether an INVITE that matches no local call has been dropped or held back.
-    pub(crate) fn absorbs(&self, peek: &UnparsedMessagePeek<'_>, bytes: &[u8], flow: Flow) -> bool {
+    pub(crate) fn absorbs_invite(&self, peek: &UnparsedMessagePeek<'_>, bytes: &[u8], flow: Flow) -> bool {
         if !self.is_active.load(Ordering::Acquire) || flow.transport.is_reliable() {
             return false;
         }
         let mut state = self.state.lock();
-        match state.held.as_mut().filter(|_| flow.edge == 0) {
-            Some(held) if held.len() >= MAX_HELD_STARTUP_INVITES => crate::counters::reject("not_back_yet"),
+        let held = if flow.edge == 0 { state.held.as_mut() } else { None };
+        match held {
+            Some(held) if held.len() >= MAX_HELD_STARTUP_INVITES => crate::counters::count_rejection("not_back_yet"),
             Some(held) => {
                 held.push(ForwardedSipMessage { bytes: Bytes::copy_from_slice(bytes), flow, tried: Vec::new() })
             }
-            None => return state.taken.contains_key(&hash(peek)),
+            None => return state.taken.contains_key(&hash_invite(peek)),
         }
         true
     }
@@ -111,9 +113,9 @@ impl Takeover {
     }
 
     /// Returns once `failed` is fenced or has restarted, and the INVITEs that were taken over from it are known here.
-    pub(crate) async fn recall_invites_from(self: &Arc<Self>, failed: NodeIncarnation) {
+    pub(crate) async fn collect_invites_taken_from(self: &Arc<Self>, failed: NodeIncarnation) {
         let next = || {
-            let replicated = self.cluster.replicated();
+            let replicated = self.cluster.replicated_state();
             let current = replicated.member(failed.node).map_or(0, |member| member.incarnation);
             let next = NodeIncarnation { incarnation: current.max(failed.incarnation + 1), ..failed };
             (failed.is_over(&replicated) && self.has_offered_calls_before(next)).then_some(next)
@@ -123,17 +125,20 @@ impl Takeover {
 
     /// Holds INVITEs back until the other nodes have replied, and then passes them to `dispatch`. Call it before the
     /// SIP sockets are read.
-    pub(crate) fn recall_invites(self: &Arc<Self>, dispatch: impl Fn(ForwardedSipMessage) + Send + 'static) {
+    pub(crate) fn hold_invites_until_peers_reply(
+        self: &Arc<Self>,
+        dispatch: impl Fn(ForwardedSipMessage) + Send + 'static,
+    ) {
         // The others count as down until their first heartbeats, which can arrive after this node's lease.
-        let has_cluster = self.cluster.has_others() || self.cluster.holds_lease(supervise::now().mono);
-        if self.cluster.parts() == 1 || !has_cluster {
+        let has_cluster = self.cluster.has_other_call_nodes() || self.cluster.holds_lease(supervise::now().mono);
+        if self.cluster.quota_member_count() == 1 || !has_cluster {
             return;
         }
         self.invites.state.lock().held.get_or_insert_default();
         self.invites.is_active.store(true, Ordering::Release);
         let takeover = Arc::clone(self);
         supervise::spawn(async move {
-            let ask = takeover.collect_taken_invites(|| Some(takeover.incarnation()));
+            let ask = takeover.collect_taken_invites(|| Some(takeover.own_incarnation()));
             supervise::catch_panic("takeover", tokio::time::timeout(STARTUP_INVITE_HOLD_TIMEOUT, ask)).await;
             let held = takeover.invites.state.lock().held.take();
             held.into_iter().flatten().for_each(dispatch);
@@ -142,8 +147,9 @@ impl Takeover {
 
     /// Whether this node has no calls left to offer from the incarnations before `next`.
     fn has_offered_calls_before(&self, next: NodeIncarnation) -> bool {
-        let mut earlier = self.replicas.incarnations().into_iter().filter(|it| it.node == next.node && *it != next);
-        !earlier.any(|it| self.replicas.is_first_of(it, |node| !self.cluster.is_up(node)))
+        let mut earlier =
+            self.replicas.stored_incarnations().into_iter().filter(|it| it.node == next.node && *it != next);
+        !earlier.any(|it| self.replicas.is_responsible_for(it, |node| !self.cluster.is_up(node)))
     }
 
     /// Adds all INVITEs that were taken over from a node before its `next` incarnation. Waits while that is `None`.
@@ -174,12 +180,12 @@ impl Takeover {
         while let Some(reply) = queries.join_next().await {
             let reply = reply.ok().flatten();
             is_complete &= reply.as_ref().is_some_and(|reply| reply.is_complete);
-            self.invites.extend(reply.into_iter().flat_map(|reply| reply.hashes));
+            self.invites.add_hashes(reply.into_iter().flat_map(|reply| reply.hashes));
         }
         is_complete
     }
 }
 
-fn hash(invite: &UnparsedMessagePeek<'_>) -> u64 {
+fn hash_invite(invite: &UnparsedMessagePeek<'_>) -> u64 {
     SipHasher13::new().hash(&[invite.branch(), invite.call_id()].concat())
 }

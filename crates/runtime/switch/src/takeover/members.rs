@@ -32,14 +32,14 @@ impl Takeover {
         if self.cluster.mesh().is_none() {
             return Vec::new();
         }
-        let me = self.cluster.me();
-        let replicated = self.cluster.replicated();
+        let me = self.cluster.own_node_id();
+        let replicated = self.cluster.replicated_state();
         replicated.members().values().filter(|member| member.id != me && !member.witness).cloned().collect()
     }
 
     /// Sends a request to a node. `None` if no readable reply arrives in time.
     pub(super) async fn ask_node<R: WireFormat>(&self, node: NodeId, request: impl WireFormat) -> Option<R> {
-        R::decode(&self.cluster.ask(node, MessageKind::Checkpoint, request, TAKEOVER_REQUEST_TIMEOUT).await?)
+        R::decode(&self.cluster.ask_node(node, MessageKind::Checkpoint, request, TAKEOVER_REQUEST_TIMEOUT).await?)
     }
 
     /// Offers checkpoints whose ages count from `now`. Returns the calls that the node has refused.
@@ -55,7 +55,8 @@ impl Takeover {
 
     /// Asks a node which of these calls it has taken over, or may still take over.
     pub(super) async fn ask_for_claims(&self, node: NodeId, calls: &[CallId]) -> Option<TakeoverClaimsReply> {
-        self.ask_node(node, ReplicationMessage::Ask { incarnation: self.incarnation(), calls: calls.to_vec() }).await
+        self.ask_node(node, ReplicationMessage::Ask { incarnation: self.own_incarnation(), calls: calls.to_vec() })
+            .await
     }
 
     /// Asks all other nodes that are in service at once. Those that do not reply are left out.
@@ -77,11 +78,11 @@ impl Takeover {
         calls: &[CallAndTakeovers],
         is_excused: impl Fn(&Member) -> bool + Sync,
     ) -> Vec<Location> {
-        let first = self.locate_once(calls, &is_excused).await;
+        let first = self.locate_calls_once(calls, &is_excused).await;
         if !first.iter().any(|location| location.needs_second_round()) {
             return first;
         }
-        let second = self.locate_once(calls, &is_excused).await;
+        let second = self.locate_calls_once(calls, &is_excused).await;
         first.into_iter().zip(second).map(|(first, second)| first.confirmed_by(second)).collect()
     }
 
@@ -91,8 +92,12 @@ impl Takeover {
         self.locate_calls(calls, |member| member.liveness == Liveness::Fenced).await
     }
 
-    async fn locate_once(&self, calls: &[CallAndTakeovers], is_excused: impl Fn(&Member) -> bool) -> Vec<Location> {
-        let own = |call: &CallAndTakeovers| vec![Some(self.report_call(self.incarnation(), *call))];
+    async fn locate_calls_once(
+        &self,
+        calls: &[CallAndTakeovers],
+        is_excused: impl Fn(&Member) -> bool,
+    ) -> Vec<Location> {
+        let own = |call: &CallAndTakeovers| vec![Some(self.report_call(self.own_incarnation(), *call))];
         let mut reports: Vec<_> = calls.iter().map(own).collect();
         for member in self.other_members() {
             let reply = self.ask_for_reports(member.id, calls).await;
@@ -110,7 +115,7 @@ impl Takeover {
     async fn ask_for_reports(&self, node: NodeId, calls: &[CallAndTakeovers]) -> Option<Vec<LocalCallStatus>> {
         let peer = self.cluster.mesh()?.peers().into_iter().find(|peer| peer.id == node && peer.linked)?;
         if peer.protocol >= LOCATE_CALLS_PROTOCOL {
-            let query = ReplicationMessage::Locate { incarnation: self.incarnation(), calls: calls.to_vec() };
+            let query = ReplicationMessage::Locate { incarnation: self.own_incarnation(), calls: calls.to_vec() };
             let LocateCallsReply(reports) = self.ask_node(node, query).await?;
             return (reports.len() == calls.len()).then_some(reports);
         }

@@ -58,11 +58,11 @@ impl ReplicaOffers {
 impl Takeover {
     /// Offers each replica of a failed node that is due.
     pub(super) fn offer_replicas(self: &Arc<Self>) {
-        let replicated = self.cluster.replicated();
-        let incarnations = self.replicas.incarnations();
+        let replicated = self.cluster.replicated_state();
+        let incarnations = self.replicas.stored_incarnations();
         self.offers.0.lock().retain(|failed, _| incarnations.contains(failed));
         for failed in incarnations.into_iter().filter(|incarnation| incarnation.is_over(&replicated)) {
-            let (due, doubtful) = self.sort_replicas(failed);
+            let (due, doubtful) = self.classify_replicas_for_offer(failed);
             self.offer_calls(failed, due);
             if doubtful.is_empty() || self.offers.with_node(failed, |node| std::mem::replace(&mut node.is_asking, true))
             {
@@ -78,24 +78,23 @@ impl Takeover {
     }
 
     /// Returns the calls of a failed node that can be offered, and those that other nodes must be asked about first.
-    fn sort_replicas(&self, failed: NodeIncarnation) -> (Vec<CallId>, Vec<DoubtfulReplica>) {
+    fn classify_replicas_for_offer(&self, failed: NodeIncarnation) -> (Vec<CallId>, Vec<DoubtfulReplica>) {
         let now = supervise::now().mono;
-        let replicated = self.cluster.replicated();
+        let replicated = self.cluster.replicated_state();
         let is_up = |node| self.cluster.is_up(node);
         let failed_node = self.describe_failed_node(failed);
         let mut due = Vec::new();
         let mut doubtful = Vec::new();
         let mut offers = self.offers.0.lock();
         let FailedNodeReplicas { replicas, shard_owners, .. } = offers.entry(failed).or_default();
-        for (call, primary) in self.replicas.of(failed) {
+        for (call, primary) in self.replicas.list_calls_of(failed) {
             let shard = replicated.shard(call.shard);
             let verdict = match primary {
                 Some(primary) => {
                     shard_owners.verdict_on_secondary(now, failed_node, (call.shard, shard), primary, is_up)
                 }
-                None => {
-                    failed_node.verdict_on_primary(call.epoch, shard, |node| node != self.cluster.me() && is_up(node))
-                }
+                None => failed_node
+                    .verdict_on_primary(call.epoch, shard, |node| node != self.cluster.own_node_id() && is_up(node)),
             };
             let stored = if primary.is_some() { State::SecondStandby } else { State::Standby };
             let replica = replicas.entry(call).or_insert(Replica { state: stored, substitute: None });
@@ -107,7 +106,9 @@ impl Takeover {
                 ReplicaVerdict::Give => due.push(call),
                 ReplicaVerdict::Ask(mut nodes) => {
                     if replica.state.handle(Input::ShardMovedOn, Lease::Held) == Some(Action::AskMembers) {
-                        nodes.extend(self.cluster.reach.hosts().into_iter().filter(|host| is_up(*host)));
+                        nodes.extend(
+                            self.cluster.reachability.nodes_with_guest_calls().into_iter().filter(|host| is_up(*host)),
+                        );
                         doubtful.push(DoubtfulReplica { call, epoch: shard.epoch, nodes });
                     }
                 }
@@ -117,7 +118,7 @@ impl Takeover {
     }
 
     pub(super) fn describe_failed_node(&self, failed: NodeIncarnation) -> FailedNode {
-        let incarnation = self.cluster.replicated().member(failed.node).map(|member| member.incarnation);
+        let incarnation = self.cluster.replicated_state().member(failed.node).map(|member| member.incarnation);
         FailedNode { id: failed.node, has_rejoined: incarnation > Some(failed.incarnation) }
     }
 
@@ -141,11 +142,11 @@ impl Takeover {
         let mut taken = 0_u64;
         for call in calls {
             let Some(successor) = self.begin_offer(&chooser, failed, call, may_send) else { continue };
-            if successor.node != self.cluster.me() {
+            if successor.node != self.cluster.own_node_id() {
                 remote.entry(successor).or_default().push(call);
                 continue;
             }
-            let outcome = match self.replicas.some(failed, &[call]).pop() {
+            let outcome = match self.replicas.copy_entries(failed, &[call]).pop() {
                 Some((_, entry)) => self.receive_offer(failed, call, &entry, successor.is_substitute),
                 None => OfferOutcome::Ignored,
             };
@@ -154,7 +155,7 @@ impl Takeover {
             taken += u64::from(outcome == OfferOutcome::Taken);
         }
         if taken > 0 {
-            let replicated = self.cluster.replicated();
+            let replicated = self.cluster.replicated_state();
             let name = replicated.member(failed.node).map_or("", |member| &*member.name);
             tracing::warn!(node = name, calls = taken, "takeover: taking over the calls of a failed node");
         }
@@ -177,7 +178,7 @@ impl Takeover {
         call: CallId,
         may_send: bool,
     ) -> Option<Successor> {
-        let replicated = self.cluster.replicated();
+        let replicated = self.cluster.replicated_state();
         let is_live = |node: &NodeId| {
             self.cluster.is_up(*node) && replicated.member(*node).is_some_and(|it| it.liveness != Liveness::Fenced)
         };
@@ -189,13 +190,13 @@ impl Takeover {
         }
         let transition = replica.state.next(Input::OwnerLost, Lease::Held)?;
         let successor = if transition.action == Some(Action::Offer) {
-            let (_, entry) = self.replicas.some(failed, &[call]).pop()?;
-            chooser.choose(owner?, call, &entry.state())
+            let (_, entry) = self.replicas.copy_entries(failed, &[call]).pop()?;
+            chooser.choose_successor(owner?, call, &entry.checkpoint_bytes())
         } else {
             let substitute = replica.substitute.map(|substitute| substitute.node);
             Successor { node: substitute.or(owner)?, is_substitute: substitute.is_some() }
         };
-        if successor.node != self.cluster.me() && !(may_send && self.cluster.is_up(successor.node)) {
+        if successor.node != self.cluster.own_node_id() && !(may_send && self.cluster.is_up(successor.node)) {
             return None;
         }
         let member = replicated.member(successor.node)?;
@@ -215,13 +216,13 @@ impl Takeover {
             while bytes < CHECKPOINT_OFFER_MESSAGE_BYTES
                 && let Some(call) = unsent.next()
             {
-                if let Some((_, entry)) = self.replicas.some(failed, &[call]).pop() {
-                    bytes += entry.size();
-                    pieces.push(entry.piece(call, now));
+                if let Some((_, entry)) = self.replicas.copy_entries(failed, &[call]).pop() {
+                    bytes += entry.size_bytes();
+                    pieces.push(entry.to_update(call, now));
                 }
             }
             let sent: Vec<CallId> = pieces.iter().map(|piece| piece.call).collect();
-            let refused = self.send_offer(successor.node, now, successor.offer(failed, false, pieces)).await;
+            let refused = self.send_offer(successor.node, now, successor.build_offer(failed, false, pieces)).await;
             for call in sent {
                 self.apply_to_replica(failed, call, input_for_reply(refused.as_deref(), call));
             }
@@ -255,7 +256,7 @@ impl Takeover {
             }
         }
         // If the shard has moved meanwhile, yet another node may have taken the call over.
-        let replicated = self.cluster.replicated();
+        let replicated = self.cluster.replicated_state();
         let is_last = |replica: &DoubtfulReplica| {
             !withheld.contains(&replica.call) && replicated.shard(replica.call.shard).epoch == replica.epoch
         };

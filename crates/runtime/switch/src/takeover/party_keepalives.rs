@@ -38,10 +38,10 @@ impl Takeover {
 
     async fn send_party_keepalives(&self) {
         let mut flows = FxHashSet::default();
-        for batch in self.calls.list().chunks(PARTY_KEEPALIVE_CALLS_PER_BATCH) {
+        for batch in self.calls.list_calls().chunks(PARTY_KEEPALIVE_CALLS_PER_BATCH) {
             let mut parties = Vec::new();
             for (_, entry) in batch {
-                if let Some(call) = entry.slot.turn().call()
+                if let Some(call) = entry.slot.lock_for_turn().call()
                     && call.is_answered()
                 {
                     parties.extend(call.remote_parties(&self.contexts.locals));
@@ -54,7 +54,7 @@ impl Takeover {
                 }
                 let effects = Arc::clone(&self.effects);
                 supervise::spawn(async move {
-                    let ping = effects.probes.ping(&party.contact, party.flow);
+                    let ping = effects.probes.ping_party(&party.contact, party.flow);
                     let _ = tokio::time::timeout(PARTY_KEEPALIVE_TIMEOUT, ping).await;
                 });
             }

@@ -72,11 +72,11 @@ struct PostponedTable {
 pub(super) struct PostponedTakeovers(Mutex<PostponedTable>);
 
 impl PostponedTakeovers {
-    pub(super) fn has(&self, id: CallId) -> bool {
+    pub(super) fn has_call(&self, id: CallId) -> bool {
         self.0.lock().calls.contains_key(&id)
     }
 
-    pub(super) fn find_state(&self, id: CallId) -> Option<State> {
+    pub(super) fn find_ownership_state(&self, id: CallId) -> Option<State> {
         self.0.lock().calls.get(&id).map(PostponedCall::state)
     }
 
@@ -85,7 +85,7 @@ impl PostponedTakeovers {
     }
 
     pub(super) fn count_channels(&self, trunk: &str) -> usize {
-        self.0.lock().calls.values().map(|call| call.slot.holds(trunk)).sum()
+        self.0.lock().calls.values().map(|call| call.slot.count_channels_of(trunk)).sum()
     }
 
     /// A call's part in its conversation, if it is postponed and linked to others.
@@ -120,29 +120,29 @@ impl Takeover {
     pub(crate) fn forget_postponed(self: &Arc<Self>) {
         let mut table = self.postponed.0.lock();
         for id in Vec::from_iter(table.calls.keys().copied()) {
-            self.apply_locked(&mut table, id, Input::Fenced);
+            self.apply_input_under_lock(&mut table, id, Input::Fenced);
         }
     }
 
     /// Applies an input to a call if it is postponed. Returns whether the input had an effect.
     pub(crate) fn apply_to_postponed(self: &Arc<Self>, id: CallId, input: Input) -> bool {
-        self.apply_locked(&mut self.postponed.0.lock(), id, input)
+        self.apply_input_under_lock(&mut self.postponed.0.lock(), id, input)
     }
 
     /// Postpones a call that a party has not followed. Its former `slot` is about to be dropped.
-    pub(crate) fn give_back(self: &Arc<Self>, origin: TakeoverOrigin, slot: &CallSlot) {
+    pub(crate) fn postpone_given_back_call(self: &Arc<Self>, origin: TakeoverOrigin, slot: &CallSlot) {
         let call = self.restore_postponed(&origin);
         let new_slot = self.create_slot(&call, State::GivenBack);
         // The standby ignores a checkpoint with a lower number than the one that it has.
-        let tracker = slot.replica(std::mem::take);
-        new_slot.replica(|replica| *replica = tracker);
-        new_slot.replica(|replica| replica.gone());
+        let tracker = slot.with_replica_tracker(std::mem::take);
+        new_slot.with_replica_tracker(|replica| *replica = tracker);
+        new_slot.with_replica_tracker(|replica| replica.note_takeover_failed());
         count_takeover("yielded");
         self.insert_postponed(origin, &call, new_slot, Vec::new());
     }
 
     /// Postpones an offered call in this `state`, until the `awaited` parties have responded.
-    pub(super) fn postpone(
+    pub(super) fn postpone_takeover(
         self: &Arc<Self>,
         origin: TakeoverOrigin,
         call: Box<Call>,
@@ -156,7 +156,10 @@ impl Takeover {
         metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints_kept").increment(1);
         if state != State::SetupOutdated {
             let slot = self.create_slot(&call, State::Tentative);
-            self.enqueue(origin, RestoredCall { call, slot, messages: Vec::new(), since: supervise::now().mono });
+            self.enqueue_takeover(
+                origin,
+                RestoredCall { call, slot, messages: Vec::new(), since: supervise::now().mono },
+            );
         }
     }
 
@@ -180,9 +183,9 @@ impl Takeover {
             self.count_channels(&slot, call);
             self.effects.media.extend_reservation(id, TAKEOVER_PARTY_SEARCH_TIMEOUT);
         }
-        origin.entry = origin.entry.waiting_for(Some(former));
-        self.calls.replicate(id, &slot, &origin.entry, origin.entry.alive);
-        let links = call.links();
+        origin.entry = origin.entry.with_awaited_former_node(Some(former));
+        self.calls.replicate_entry(id, &slot, &origin.entry, origin.entry.alive);
+        let links = call.linked_calls();
         let facts = Postponement {
             since: now,
             alive: origin.entry.alive,
@@ -201,7 +204,7 @@ impl Takeover {
             links,
             conversation: ConversationWait::new(now, has_peer),
             parties: call.party_count(),
-            missing: awaited.iter().map(MissingParty::of).collect(),
+            missing: awaited.iter().map(MissingParty::from_party).collect(),
             reached: Vec::new(),
             requests: Vec::new(),
         };
@@ -218,7 +221,7 @@ impl Takeover {
 
     /// Applies an input after any timeout that has expired, and executes the action. Returns whether the input had an
     /// effect.
-    fn apply_locked(self: &Arc<Self>, table: &mut PostponedTable, id: CallId, input: Input) -> bool {
+    fn apply_input_under_lock(self: &Arc<Self>, table: &mut PostponedTable, id: CallId, input: Input) -> bool {
         let Some(call) = table.calls.get(&id) else { return false };
         if call.slot.is_of_former_incarnation(self.cluster.incarnation()) {
             self.execute_transition(table, id, Input::Fenced);
@@ -237,7 +240,7 @@ impl Takeover {
             Some(Action::AskParties) => self.ask_parties(id, call),
             Some(Action::StandDown) => {
                 self.effects.media.end_reservation(id);
-                call.slot.take_channels().iter().for_each(|trunk| self.effects.trunks.release(trunk));
+                call.slot.take_channels().iter().for_each(|trunk| self.effects.trunks.release_channel(trunk));
             }
             Some(Action::EndParties) => self.end_parties(*self.restore_postponed(&call.origin), call.facts.alive),
             _ => {}
@@ -253,7 +256,7 @@ impl Takeover {
         if transition.action != Some(Action::Forget) {
             self.calls.release_replica(id, &call.slot);
         }
-        self.effects.give_back(&call.slot);
+        self.effects.release_all_resources(&call.slot);
         self.effects.media.end_reservation(id);
         true
     }
@@ -265,18 +268,18 @@ impl Takeover {
         if facts.has_tied_party || facts.is_linked || may_have_progressed {
             call.mark_postponed(facts.since);
         }
-        call.note_reached(&reached);
+        call.note_reached_parties(&reached);
         origin.entry.alive = facts.alive;
         let mut messages = Vec::from_iter(requests.into_iter().map(HeldRequest::into_message));
         if only_to_end {
             messages.push(CallMessage::Input(Box::new(::call::Input::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE })));
         }
-        self.enqueue(origin, RestoredCall { call, slot, messages, since: facts.since });
+        self.enqueue_takeover(origin, RestoredCall { call, slot, messages, since: facts.since });
     }
 
     fn restore_postponed(&self, TakeoverOrigin { entry, .. }: &TakeoverOrigin) -> Box<Call> {
         let now = supervise::now();
-        let restored = self.contexts.restore(&entry.state(), now.mono.since(entry.written), now);
+        let restored = self.contexts.restore_call(&entry.checkpoint_bytes(), now.mono.since(entry.written), now);
         Box::new(restored.expect("the checkpoint was readable when the call was offered"))
     }
 }

@@ -14,7 +14,7 @@ use placement::Liveness;
 use placement::{Member, NodeId};
 use primitives::clock::Instant;
 use sip::dialog::Dialog;
-use sip::{Flow, Message, MessageBuilder, Method, Name};
+use sip::{Flow, Message, MessageBuilder, Method, Name, status};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::pin::pin;
@@ -78,25 +78,37 @@ impl TakeoverProber {
     /// The branch and Via for a request over `flow`, which may leave through another node.
     fn new_via(&self, flow: Flow) -> (String, String) {
         let branch = self.clients.routed_branch();
-        let via = format!("SIP/2.0/{} {};branch={branch};rport", flow.transport.via_token(), self.clients.host(&flow));
+        let via = format!(
+            "SIP/2.0/{} {};branch={branch};rport",
+            flow.transport.via_token(),
+            self.clients.advertised_address(&flow)
+        );
         (branch, via)
     }
 
-    fn contact(&self, flow: Flow) -> String {
-        format!("<sip:{};transport={}>", self.clients.host(&flow), flow.transport.via_token().to_ascii_lowercase())
+    fn build_contact(&self, flow: Flow) -> String {
+        format!(
+            "<sip:{};transport={}>",
+            self.clients.advertised_address(&flow),
+            flow.transport.via_token().to_ascii_lowercase()
+        )
     }
 
     /// Whether a party says that it has left the call. OPTIONS would not do: many answer it without regard to the
     /// dialog.
     async fn has_left(&self, call: &mut Call, side: MediaSide, flow: Flow) -> bool {
         let (branch, via) = self.new_via(flow);
-        let Some(request) = call.session_probe(side, &via, &self.contact(flow)) else { return false };
+        let Some(request) = call.build_session_probe(side, &via, &self.build_contact(flow)) else { return false };
         let response =
-            tokio::time::timeout(TAKEOVER_DIALOG_CHECK_TIMEOUT, self.clients.request(&branch, request, flow)).await;
+            tokio::time::timeout(TAKEOVER_DIALOG_CHECK_TIMEOUT, self.clients.send_request(&branch, request, flow))
+                .await;
         let Ok(Ok(response)) = response else { return false };
         // PJSIP sends 500 while its BYE transaction lingers. A party that is only busy adds Retry-After (RFC 3311
         // §5.2).
-        matches!((response.code(), response.retry_after()), (Some(481), _) | (Some(500), None))
+        matches!(
+            (response.code(), response.retry_after()),
+            (Some(status::CALL_DOES_NOT_EXIST), _) | (Some(status::SERVER_INTERNAL_ERROR), None)
+        )
     }
 
     /// Whether `message` is a BYE whose recipient no longer has the dialog. It is asked with an UPDATE that precedes the
@@ -115,22 +127,22 @@ impl TakeoverProber {
             }
         }
         update.add_cseq(cseq.number.saturating_sub(1), Method::Update.token());
-        let update = update.header(Name::Contact, self.contact(flow)).finish();
+        let update = update.header(Name::Contact, self.build_contact(flow)).finish();
         let response =
-            tokio::time::timeout(BYE_DIALOG_CHECK_TIMEOUT, self.clients.request(&branch, update, flow)).await;
+            tokio::time::timeout(BYE_DIALOG_CHECK_TIMEOUT, self.clients.send_request(&branch, update, flow)).await;
         matches!(response, Ok(Ok(response)) if shows_ended_dialog(&response))
     }
 
     /// The status with which a party responds to [`Dialog::probe`]; `None` if the transaction fails.
     async fn probe_dialog(&self, dialog: &Dialog, flow: Flow) -> Option<u16> {
         let (branch, via) = self.new_via(flow);
-        self.clients.request(&branch, dialog.probe(via, 70).finish(), flow).await.ok()?.code()
+        self.clients.send_request(&branch, dialog.probe(via, 70).finish(), flow).await.ok()?.code()
     }
 
     /// Returns the flow once the party has responded. Some peers respond only within their calls. Once no call
     /// `is_waiting`, the dialog has been taken over, and a probe in it would arrive out of sequence.
     async fn await_response(&self, party: &PartyToReachOnTakeover, is_waiting: impl Fn() -> bool) -> Flow {
-        let Some(flow) = party.direct else { return pending().await };
+        let Some(flow) = party.direct_flow else { return pending().await };
         let in_dialog = async {
             tokio::time::sleep(DIALOG_PROBE_DELAY).await;
             if party.is_tied {
@@ -142,7 +154,7 @@ impl TakeoverProber {
         };
         tokio::select! {
             biased;
-            () = repeat_until_answered(|| self.ping(&party.contact, flow)) => {}
+            () = repeat_until_answered(|| self.ping_party(&party.contact, flow)) => {}
             () = in_dialog => {}
         }
         flow
@@ -150,17 +162,20 @@ impl TakeoverProber {
 
     /// Whether a party responds to OPTIONS. The request is outside its dialog, where a higher CSeq would make the party
     /// reject the requests that the fenced node forwards (RFC 3261 §12.2.2).
-    pub(super) async fn ping(&self, contact: &str, flow: Flow) -> bool {
+    pub(super) async fn ping_party(&self, contact: &str, flow: Flow) -> bool {
         let (branch, via) = self.new_via(flow);
         let request = MessageBuilder::request(Method::Options, contact)
             .header(Name::Via, via)
             .header(Name::MaxForwards, 70)
-            .header(Name::From, format!("<sip:ping@{}>;tag={:x}", self.clients.host(&flow), random::seed()))
+            .header(
+                Name::From,
+                format!("<sip:ping@{}>;tag={:x}", self.clients.advertised_address(&flow), random::seed()),
+            )
             .header(Name::To, format!("<{contact}>"))
             .header(Name::CallId, format!("{:016x}", random::seed()))
             .header(Name::CSeq, "1 OPTIONS")
             .finish();
-        self.clients.request(&branch, request, flow).await.is_ok()
+        self.clients.send_request(&branch, request, flow).await.is_ok()
     }
 }
 
@@ -192,22 +207,22 @@ async fn repeat_until_answered<F: Future<Output = bool>>(probe: impl Fn() -> F) 
 impl Takeover {
     /// Whether a node's SIP port is closed, or an operator has removed it.
     pub(super) fn is_node_down(&self, node: NodeId) -> bool {
-        self.silent_nodes.is_running(node) == Some(false) || self.cluster.replicated().member(node).is_none()
+        self.silent_nodes.is_running(node) == Some(false) || self.cluster.replicated_state().member(node).is_none()
     }
 
     pub(super) fn is_node_fenced(&self, node: NodeId) -> bool {
-        self.cluster.replicated().member(node).is_some_and(|member| member.liveness == Liveness::Fenced)
+        self.cluster.replicated_state().member(node).is_some_and(|member| member.liveness == Liveness::Fenced)
     }
 
     /// Probes the SIP address of each silent node whose calls may need a takeover.
     pub(super) fn probe_silent_nodes(self: &Arc<Self>) {
-        let replicated = self.cluster.replicated();
+        let replicated = self.cluster.replicated_state();
         let now = supervise::now().mono;
         let mut silent = self.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
         silent.retain(|peer| !peer.linked || !peer.is_heard());
         self.silent_nodes.0.lock().retain(|node, _| silent.iter().any(|peer| peer.id == *node));
         for member in silent.iter().filter_map(|peer| replicated.member(peer.id)) {
-            let has_calls = self.replicas.incarnations().iter().any(|incarnation| incarnation.node == member.id)
+            let has_calls = self.replicas.stored_incarnations().iter().any(|incarnation| incarnation.node == member.id)
                 || self.postponed.waits_for(member.id);
             if member.liveness == Liveness::Fenced && !has_calls {
                 continue;
@@ -251,12 +266,12 @@ impl Takeover {
         let flow = ReachedParty::find_flow(reached, former).unwrap_or(former);
         let Some(flow) = self.cluster.usable_flow(flow) else { return false };
         let probes = &self.effects.probes;
-        probes.probe_dialog(&own, flow).await.is_some_and(|code| code != 481)
-            && probes.probe_dialog(&unknown, flow).await == Some(481)
+        probes.probe_dialog(&own, flow).await.is_some_and(|code| code != status::CALL_DOES_NOT_EXIST)
+            && probes.probe_dialog(&unknown, flow).await == Some(status::CALL_DOES_NOT_EXIST)
     }
 
     /// Looks for a flow to a party that avoids any `fenced` node, for as long as it `is_wanted`.
-    pub(super) async fn search(
+    pub(super) async fn search_for_flow(
         &self,
         fenced: Option<NodeId>,
         party: &PartyToReachOnTakeover,
@@ -305,6 +320,8 @@ impl Takeover {
             waited,
             timeout,
         };
-        registrations::returned(&self.effects.registrar, &absent).await.filter(|flow| Some(flow.edge) != fenced)
+        registrations::wait_for_new_flow(&self.effects.registrar, &absent)
+            .await
+            .filter(|flow| Some(flow.edge) != fenced)
     }
 }

@@ -71,12 +71,12 @@ impl Default for TakeoverQueue {
 }
 
 impl TakeoverQueue {
-    pub(super) fn has(&self, call: CallId) -> bool {
+    pub(super) fn has_call(&self, call: CallId) -> bool {
         self.ids.lock().contains(&call)
     }
 
     pub(super) fn count_channels(&self, trunk: &str) -> usize {
-        self.pacer.lock().iter().map(|queued| queued.restored.slot.holds(trunk)).sum()
+        self.pacer.lock().iter().map(|queued| queued.restored.slot.count_channels_of(trunk)).sum()
     }
 
     /// Reports a peer's response to a takeover re-INVITE to the pacer, which adapts the rate of further takeovers.
@@ -96,41 +96,41 @@ impl Takeover {
     }
 
     pub(super) fn create_slot(&self, call: &Call, state: State) -> Arc<CallSlot> {
-        let slot = CallSlot::new(call.invite().and_then(|invite| self.calls.invite_key(invite)));
+        let slot = CallSlot::new(call.pending_caller_invite().and_then(|invite| self.calls.invite_key(invite)));
         slot.set_ownership(state);
         Arc::new(slot)
     }
 
     /// Counts the channels of a restored call, even above their limits, unless it holds them already.
     pub(super) fn count_channels(&self, slot: &CallSlot, call: &Call) {
-        if slot.holds_any() {
+        if slot.holds_channel_or_media() {
             return;
         }
-        for trunk in call.channels() {
-            slot.took(&trunk.name);
-            self.effects.trunks.adopt(trunk);
+        for trunk in call.trunks_with_channels() {
+            slot.add_channel(&trunk.name);
+            self.effects.trunks.count_channel_without_limit(trunk);
         }
         self.effects.adopt_pools(slot, call);
     }
 
     /// Counts a restored call's channels and credit, replicates it, and queues it for the pacer.
-    pub(super) fn enqueue(self: &Arc<Self>, origin: TakeoverOrigin, mut restored: RestoredCall) {
+    pub(super) fn enqueue_takeover(self: &Arc<Self>, origin: TakeoverOrigin, mut restored: RestoredCall) {
         let RestoredCall { call, slot, since, .. } = &mut restored;
         let id = call.id();
         let now = supervise::now();
         let node = origin.former.node;
-        let replicated = self.cluster.replicated();
+        let replicated = self.cluster.replicated_state();
         let has_failed = origin.former.is_over(&replicated);
         self.count_channels(slot, call);
         self.effects.adopt_reservations(slot, call, has_failed.then_some(node));
-        if node != self.cluster.me() {
-            call.leave_node(node, !has_failed);
+        if node != self.cluster.own_node_id() {
+            call.prepare_to_leave_node(node, !has_failed);
         }
         let reason = if has_failed { CallTakeoverReason::NodeLost } else { CallTakeoverReason::Drain };
-        self.effects.traces.came(call, &mut slot.turn().memory.trace, now, (node, reason));
+        self.effects.traces.came(call, &mut slot.lock_for_turn().data.trace, now, (node, reason));
         // A node without an uplink is still reachable within the cluster, but may have missed hangups and audio.
-        let reach = &self.cluster.reach;
-        let alive = reach.lost_since(node).map_or(origin.entry.alive, |since| since.min(origin.entry.alive));
+        let reach = &self.cluster.reachability;
+        let alive = reach.uplink_lost_since(node).map_or(origin.entry.alive, |since| since.min(origin.entry.alive));
         let has_lost_audio = has_failed || reach.is_unreachable(node);
         // A closed SIP port shows that the machine has outlived the process.
         if has_failed && self.silent_nodes.is_running(node) == Some(false) {
@@ -140,20 +140,25 @@ impl Takeover {
         }
         // A draining node of an earlier release drops the call a few seconds after the handover.
         let waits = has_failed || replicated.member(node).is_some_and(|member| member.protocol >= GIVE_BACK_PROTOCOL);
-        let may_go_back = slot.ownership().is_tentative() && waits && call.can_go_back();
+        let may_go_back = slot.ownership().is_tentative() && waits && call.can_be_given_back();
         // Only this node has the call now, so replicate it to the standby before contacting its peers.
-        self.calls.replicate(id, slot, &origin.entry.waiting_for(may_go_back.then_some(origin.former)), alive);
-        slot.replica(|replica| replica.came(alive));
-        slot.turn().memory.has_unasked_owner = origin.has_unasked_owner;
+        self.calls.replicate_entry(
+            id,
+            slot,
+            &origin.entry.with_awaited_former_node(may_go_back.then_some(origin.former)),
+            alive,
+        );
+        slot.with_replica_tracker(|replica| replica.note_taken_over(alive));
+        slot.lock_for_turn().data.has_unasked_owner = origin.has_unasked_owner;
         if may_go_back {
             call.mark_tentative();
-            slot.turn().memory.tentative = Some(Box::new(TentativeTakeover { origin, rows: Vec::new() }));
+            slot.lock_for_turn().data.tentative = Some(Box::new(TentativeTakeover { origin, rows: Vec::new() }));
         }
         // A few calls are no burst for their peers, and would only stay silent for longer.
         let jitter_range_ms = MAX_TAKEOVER_REINVITE_JITTER_MS.min(self.queued_count() as u64 + 1);
         let requests = TakeoverRequests {
             call: id.call,
-            peers: call.peers(),
+            peers: call.takeover_peer_addresses(),
             is_ringing: !call.is_answered(),
             not_before: *since + Duration::from_millis(id.call % jitter_range_ms),
         };
@@ -197,16 +202,16 @@ impl Takeover {
         let RestoredCall { call, slot, messages, .. } = restored;
         let id = call.id();
         let is_answered = call.is_answered();
-        let start = async { self.calls.start(id, Arc::clone(&slot), call, alive) };
+        let start = async { self.calls.start_call(id, Arc::clone(&slot), call, alive) };
         if supervise::catch_panic("takeover", start).await != Some(true) {
             count_takeover("refused");
-            self.calls.discard(id, &slot);
+            self.calls.discard_slot(id, &slot);
         } else if !is_answered {
             // No re-INVITE is sent, so the outcome is taken from the CDR.
             count_takeover("ringing");
         }
         for message in messages {
-            self.calls.deliver(id, message);
+            self.calls.deliver_message(id, message);
         }
         self.queue.ids.lock().remove(&id);
     }

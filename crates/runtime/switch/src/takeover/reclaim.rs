@@ -49,7 +49,7 @@ impl Takeover {
             return;
         }
         if !reclaim.is_due.swap(false, Ordering::AcqRel) {
-            let replicated = self.cluster.replicated();
+            let replicated = self.cluster.replicated_state();
             *reclaim.fenced_before.lock() = replicated.members().values().filter_map(fenced_incarnation).collect();
             return;
         }
@@ -76,8 +76,8 @@ impl Takeover {
             return false;
         }
         let incarnation = self.cluster.incarnation();
-        let mut undecided = self.calls.list();
-        undecided.retain(|(_, call)| call.slot.ownership_in(incarnation).needs_location());
+        let mut undecided = self.calls.list_calls();
+        undecided.retain(|(_, call)| call.slot.ownership_in_incarnation(incarnation).needs_location());
         let is_awaited = |member: &Member| member.liveness == Liveness::Fenced && !self.was_fenced_throughout(member);
         let awaits_failed_node = self.other_members().iter().any(is_awaited);
         for page in undecided.chunks(CALLS_PER_TAKEOVER_QUERY) {
@@ -93,7 +93,7 @@ impl Takeover {
                 }
             }
         }
-        let has_ceded_calls = self.settle_ceded_calls().await;
+        let has_ceded_calls = self.end_legs_of_ceded_calls().await;
         has_ceded_calls || !undecided.is_empty()
     }
 }

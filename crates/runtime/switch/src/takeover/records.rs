@@ -13,10 +13,10 @@ impl Takeover {
     pub(super) fn report_undecided_cdrs(&self, now: Instant) {
         let records = &self.effects.records;
         let is_leased = self.cluster.holds_lease(now);
-        let mut undecided = records.waiting_len() + self.postponed_count();
+        let mut undecided = records.waiting_call_count() + self.postponed_count();
         // With a lease, a deferred row waits only for one round trip.
         if !is_leased {
-            undecided += records.deferred_len() + self.calls.count_held_cdrs();
+            undecided += records.deferred_row_count() + self.calls.count_held_cdrs();
         }
         metrics::gauge!("tandem_cdr_undecided").set(f64::from(u32::try_from(undecided).unwrap_or(u32::MAX)));
         records.set_cut_off(!is_leased);
@@ -26,14 +26,14 @@ impl Takeover {
     pub(super) fn may_have_open_rows(&self, calls: &[CallId]) -> bool {
         let records = &self.effects.records;
         self.lease() != Lease::Held
-            || !records.knows_its_past(self.other_members().iter().map(|member| member.id))
+            || !records.has_recovered_earlier_rows(self.other_members().iter().map(|member| member.id))
             || calls.iter().any(|call| records.is_deferred(*call) || records.waiting_takeovers(*call).is_some())
     }
 
     /// Which of these calls this node has taken over, and which it may still take over or resume.
     pub(crate) fn list_cdr_claims(&self, calls: &[CallId]) -> TakeoverClaims {
-        let TakeoverClaimsReply { taken, mut undecided, .. } = self.list_claims(self.incarnation(), calls);
-        undecided.extend(calls.iter().copied().filter(|call| self.effects.records.has_just_passed_on(*call)));
+        let TakeoverClaimsReply { taken, mut undecided, .. } = self.list_claims(self.own_incarnation(), calls);
+        undecided.extend(calls.iter().copied().filter(|call| self.effects.records.was_call_just_taken_over(*call)));
         TakeoverClaims { taken, undecided, merge: None }
     }
 
@@ -41,6 +41,6 @@ impl Takeover {
     pub(crate) fn has_call(&self, call: CallId) -> bool {
         let is_running =
             |entry: CallDirectoryEntry| entry.slot().ownership() != State::Left && entry.slot().may_write_rows();
-        self.may_have(call) || self.calls.find(call).is_some_and(is_running)
+        self.may_take_over(call) || self.calls.find_call(call).is_some_and(is_running)
     }
 }

@@ -22,15 +22,15 @@ use std::sync::Arc;
 
 impl Takeover {
     /// Handles a message from another node. Returns `false` if it cannot be decoded.
-    pub(crate) fn receive(self: &Arc<Self>, from: NodeId, body: &[u8], reply: Option<ReplySender>) -> bool {
+    pub(crate) fn receive_message(self: &Arc<Self>, from: NodeId, body: &[u8], reply: Option<ReplySender>) -> bool {
         let Some(timed) = TimedReplicationMessage::decode(body) else { return false };
-        let sent = timed.sent(&self.cluster, from);
+        let sent = timed.sent_at(&self.cluster, from);
         let watermark = timed.watermark(sent);
         let encoding = proto::BodyEncoding::of(body);
-        let is_over = |incarnation: NodeIncarnation| incarnation.is_over(&self.cluster.replicated());
+        let is_over = |incarnation: NodeIncarnation| incarnation.is_over(&self.cluster.replicated_state());
         let answer = match timed.message {
             ReplicationMessage::Keep { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
-                let not = self.replicas.take(sent, incarnation, pieces);
+                let not = self.replicas.apply_batch(sent, incarnation, pieces);
                 if let Some(watermark) = watermark {
                     self.replicas.set_watermark(incarnation, watermark);
                 }
@@ -79,7 +79,7 @@ impl Takeover {
     ) -> RefusedCheckpointsReply {
         let mut not = Vec::new();
         for ReplicaUpdate { call, what } in pieces {
-            let Some(entry) = ReplicaEntry::read(what, sent) else { continue };
+            let Some(entry) = ReplicaEntry::from_update(what, sent) else { continue };
             if self.receive_offer(former, call, &entry, is_substitute) == OfferOutcome::Refused {
                 not.push(call);
             }
@@ -92,11 +92,11 @@ impl Takeover {
     pub(super) fn on_hangup_reported(self: &Arc<Self>, id: CallId) -> bool {
         self.replicas.drop_call(id);
         self.apply_to_postponed(id, Input::HangupReported);
-        if self.queue.has(id) {
+        if self.queue.has_call(id) {
             return false;
         }
         let message = CallMessage::Ownership(OwnershipMessage::Input(Input::HangupReported));
-        if self.calls.find(id).is_some_and(|entry| entry.actor().is_some_and(|call| call.cast(message))) {
+        if self.calls.find_call(id).is_some_and(|entry| entry.actor().is_some_and(|call| call.cast(message))) {
             count_takeover("ended_elsewhere");
         }
         true
@@ -106,7 +106,7 @@ impl Takeover {
         if calls.is_empty() {
             return TakeoverClaimsReply { owes: self.calls.owes_credit(), ..TakeoverClaimsReply::default() };
         }
-        let replicated = self.cluster.replicated();
+        let replicated = self.cluster.replicated_state();
         let records = &self.effects.records;
         let mut claims = self.list_claims(asker, calls);
         claims.owes = self.may_have_open_rows(calls);
@@ -117,7 +117,8 @@ impl Takeover {
             // A call that has ended here leaves the directory when this node is fenced, and must not count as lost.
             let has_ended_here =
                 records.is_deferred(call) || records.has_waiting_hangup(call) || records.has_published(call);
-            if has_ended_here || self.calls.find(call).is_some_and(|entry| entry.slot().ownership() != State::Left) {
+            if has_ended_here || self.calls.find_call(call).is_some_and(|entry| entry.slot().ownership() != State::Left)
+            {
                 claims.present.push(call);
             }
             claims.durations_ms.push(records.waiting_duration_ms(call).unwrap_or(0));
@@ -130,24 +131,24 @@ impl Takeover {
         let mut claims = TakeoverClaimsReply::default();
         let records = &self.effects.records;
         for call in calls.iter().copied() {
-            if self.postponed.has(call) {
+            if self.postponed.has_call(call) {
                 claims.postponed.push(call);
                 claims.linked.extend(self.postponed.describe_links(call));
                 claims.undecided.push(call);
                 continue;
             }
-            let is_queued = self.queue.has(call);
-            let entry = self.calls.find(call);
+            let is_queued = self.queue.has_call(call);
+            let entry = self.calls.find_call(call);
             let slot = entry.as_ref().map(|entry| entry.slot());
-            let state = slot.map_or(State::Absent, |slot| slot.ownership_in(self.cluster.incarnation()));
+            let state = slot.map_or(State::Absent, |slot| slot.ownership_in_incarnation(self.cluster.incarnation()));
             // An ended call lingers here for a while, even if its CDRs were left to another node.
-            let has_passed_on = slot.is_some_and(CallSlot::has_ended) && records.has_passed_on(call);
+            let has_passed_on = slot.is_some_and(CallSlot::has_ended) && records.has_left_cdrs_to_other_node(call);
             let is_running = (state.bills() || state == State::Finished) && !has_passed_on;
             // A call with orphaned rows here has gone on elsewhere, so its replica is still needed.
-            let has_finished = records.has_taken(call) && self.has_written_final_cdr(call);
+            let has_finished = records.has_taken_over(call) && self.has_written_final_cdr(call);
             if is_queued || is_running || has_finished {
                 claims.taken.push(call);
-            } else if self.replicas.knows(call, asker) || state.needs_location() {
+            } else if self.replicas.has_call_of_other_incarnation(call, asker) || state.needs_location() {
                 claims.undecided.push(call);
             }
         }
@@ -157,17 +158,17 @@ impl Takeover {
     /// This node's report on a call that the node `asker` has, or has had.
     pub(super) fn report_call(&self, asker: NodeIncarnation, (id, takeovers): CallAndTakeovers) -> LocalCallStatus {
         let records = &self.effects.records;
-        let node = self.cluster.me();
+        let node = self.cluster.own_node_id();
         // A call passes from a replica through the postponed and the queued calls to the running ones, and back to the
         // postponed ones if it is given back.
-        let has_replica = self.replicas.knows(id, asker);
-        let was_postponed = self.postponed.has(id);
-        let is_queued = self.queue.has(id);
-        let running = self.calls.find(id).map(|entry| self.describe_running_call(entry.slot()));
+        let has_replica = self.replicas.has_call_of_other_incarnation(id, asker);
+        let was_postponed = self.postponed.has_call(id);
+        let is_queued = self.queue.has_call(id);
+        let running = self.calls.find_call(id).map(|entry| self.describe_running_call(entry.slot()));
         let holdings = Holdings {
             is_leased: self.lease() == Lease::Held,
             running,
-            is_postponed: was_postponed || self.postponed.has(id),
+            is_postponed: was_postponed || self.postponed.has_call(id),
             has_checkpoint: has_replica || is_queued,
             has_final_cdr: self.has_written_final_cdr(id) || (asker.node != node && records.is_deferred(id)),
             undecided_cdr: records.waiting_takeovers(id).map(|takeovers| CallVersion { takeovers, node }),
@@ -179,16 +180,19 @@ impl Takeover {
     /// The CDR log assumes this for every call that was taken over here and has no undecided rows. But a call that this
     /// node has handed over again keeps its open rows until the other node has both parties.
     fn has_written_final_cdr(&self, id: CallId) -> bool {
-        self.effects.records.has_published(id) && !self.calls.find(id).is_some_and(|entry| entry.slot().has_left())
+        self.effects.records.has_published(id) && !self.calls.find_call(id).is_some_and(|entry| entry.slot().has_left())
     }
 
     /// Waits for the end of the call's turn.
     pub(super) fn describe_running_call(&self, slot: &CallSlot) -> RunningCall {
-        let turn = slot.turn();
+        let turn = slot.lock_for_turn();
         let call = turn.call();
         RunningCall {
-            state: slot.ownership_in(self.cluster.incarnation()),
-            version: CallVersion { takeovers: call.map_or(0, ::call::Call::takeovers), node: self.cluster.me() },
+            state: slot.ownership_in_incarnation(self.cluster.incarnation()),
+            version: CallVersion {
+                takeovers: call.map_or(0, ::call::Call::takeover_count),
+                node: self.cluster.own_node_id(),
+            },
             has_ended: slot.has_ended(),
             legs: call.and_then(::call::Call::call_ids).map(|call_ids| call_ids.map(hash_call_id)),
         }

@@ -16,7 +16,7 @@ pub(super) struct Successor {
 
 impl Successor {
     /// The message that offers it these calls of the node `former`, which `is_draining` or else has failed.
-    pub(super) fn offer(
+    pub(super) fn build_offer(
         self,
         former: NodeIncarnation,
         is_draining: bool,
@@ -43,15 +43,15 @@ pub(super) struct SuccessorChooser<'a> {
 impl<'a> SuccessorChooser<'a> {
     pub(super) fn new(takeover: &'a Takeover) -> Self {
         let cluster = &takeover.cluster;
-        let mut candidates = cluster.in_service();
-        if !cluster.has_lost_uplink() && !cluster.reach.reports().differ(&candidates) {
+        let mut candidates = cluster.nodes_in_service();
+        if !cluster.has_lost_uplink() && !cluster.reachability.reports().differ(&candidates) {
             candidates.clear();
         }
         Self { takeover, candidates }
     }
 
     /// The node that should take over a call with this checkpoint, whose shard belongs to `owner`.
-    pub(super) fn choose(&self, owner: NodeId, id: CallId, checkpoint: &[u8]) -> Successor {
+    pub(super) fn choose_successor(&self, owner: NodeId, id: CallId, checkpoint: &[u8]) -> Successor {
         let substitute = self.find_substitute(owner, id, checkpoint);
         Successor { node: substitute.unwrap_or(owner), is_substitute: substitute.is_some() }
     }
@@ -60,8 +60,8 @@ impl<'a> SuccessorChooser<'a> {
         if self.candidates.is_empty() {
             return None;
         }
-        let call = self.takeover.contexts.restore(checkpoint, Duration::ZERO, supervise::now()).ok()?;
-        let trunks: Vec<&str> = call.channels().map(|trunk| &*trunk.name).collect();
-        self.takeover.cluster.reach.reports().better_than(owner, &self.candidates, &trunks, id.call)
+        let call = self.takeover.contexts.restore_call(checkpoint, Duration::ZERO, supervise::now()).ok()?;
+        let trunks: Vec<&str> = call.trunks_with_channels().map(|trunk| &*trunk.name).collect();
+        self.takeover.cluster.reachability.reports().better_than(owner, &self.candidates, &trunks, id.call)
     }
 }

@@ -34,11 +34,11 @@ pub(crate) struct StoredTeardown {
 
 impl StoredTeardown {
     /// The message that `effect` sends, if it ends a party's leg.
-    pub(crate) fn of(effect: Effect) -> Option<Self> {
-        let Effect::Send { bytes, to, outline, .. } = effect else { return None };
-        let ends_leg = match outline.code {
-            Some(code) => outline.method == Method::Invite && code >= 300,
-            None => matches!(outline.method, Method::Bye | Method::Cancel),
+    pub(crate) fn from_effect(effect: Effect) -> Option<Self> {
+        let Effect::Send { bytes, to, outline: summary, .. } = effect else { return None };
+        let ends_leg = match summary.code {
+            Some(code) => summary.method == Method::Invite && code >= 300,
+            None => matches!(summary.method, Method::Bye | Method::Cancel),
         };
         (ends_leg && !to.is_between_calls()).then_some(Self { bytes, to })
     }
@@ -122,7 +122,7 @@ impl Takeover {
     }
 
     /// Asks about the ceded calls, and ends the legs that no other node has connected. Returns whether there were any.
-    pub(super) async fn settle_ceded_calls(&self) -> bool {
+    pub(super) async fn end_legs_of_ceded_calls(&self) -> bool {
         let now = supervise::now().mono;
         let calls: Vec<_> = {
             let mut ceded = self.teardowns.ceded.lock();
@@ -136,7 +136,7 @@ impl Takeover {
                     continue;
                 }
                 // A restarted node may have got the call back, and that copy may be about to send the same BYE.
-                if self.calls.find(*id).is_some_and(|entry| entry.slot().stage() == CallStage::Ended) {
+                if self.calls.find_call(*id).is_some_and(|entry| entry.slot().stage() == CallStage::Ended) {
                     continue;
                 }
                 let Some(call) = self.teardowns.ceded.lock().remove(id) else { continue };
@@ -156,18 +156,18 @@ impl Takeover {
     pub(super) fn end_parties(&self, mut call: Call, alive: Instant) {
         let now = supervise::now();
         call.mark_overdue();
-        self.contexts.with(|cx| {
+        self.contexts.with_context(|cx| {
             call.take_over(cx, now, now.mono.since(alive));
-            call.give_up(cx, now);
+            call.end_after_losing_ownership(cx, now);
         });
         let mut teardowns = Vec::new();
         while let Some(effect) = call.poll_effect() {
             if let Effect::Record(CdrOperation::End(row) | CdrOperation::Close(row)) = &effect {
-                check_stored(self.effects.records.hold(row));
+                check_stored(self.effects.records.hold_row(row));
             }
-            teardowns.extend(StoredTeardown::of(effect));
+            teardowns.extend(StoredTeardown::from_effect(effect));
         }
-        self.effects.records.abandon(call.id());
+        self.effects.records.abandon_call(call.id());
         teardowns.into_iter().for_each(|teardown| self.send_teardown(teardown));
     }
 
@@ -178,13 +178,13 @@ impl Takeover {
             if effects.probes.is_bye_needless(&bytes, to).await {
                 return;
             }
-            effects.outlet.send(bytes.clone(), &to);
+            effects.sip_sender.send_message(bytes.clone(), &to);
             if to.transport.is_reliable() {
                 return;
             }
             for pause in BYE_RETRANSMIT_INTERVALS {
                 tokio::time::sleep(pause).await;
-                effects.outlet.send(bytes.clone(), &to);
+                effects.sip_sender.send_message(bytes.clone(), &to);
             }
         });
     }

@@ -25,7 +25,12 @@ pub struct CustomerCallCounts {
 pub struct CallCountsByCustomer(Mutex<FxHashMap<CustomerMetricLabels, CustomerCallCounts>>);
 
 impl CallCountsByCustomer {
-    pub(super) fn count(&self, customer: &CustomerMetricLabels, result: SetupResult, rejected: Option<&'static str>) {
+    pub(super) fn count_setup_result(
+        &self,
+        customer: &CustomerMetricLabels,
+        result: SetupResult,
+        rejected: Option<&'static str>,
+    ) {
         let mut all = self.0.lock();
         let calls = all.entry(customer.clone()).or_default();
         match result {
@@ -40,15 +45,15 @@ impl CallCountsByCustomer {
 
     /// The counts so far. Customers that are no longer in the tables are forgotten.
     #[must_use]
-    pub fn calls(&self, view: &View) -> FxHashMap<CustomerMetricLabels, CustomerCallCounts> {
+    pub fn counts_by_customer(&self, view: &View) -> FxHashMap<CustomerMetricLabels, CustomerCallCounts> {
         let mut all = self.0.lock();
-        all.retain(|customer, _| Self::exists(view, customer));
+        all.retain(|customer, _| Self::customer_exists(view, customer));
         all.clone()
     }
 
     /// Whether the tables still have this customer.
     #[must_use]
-    pub fn exists(view: &View, CustomerMetricLabels { account, trunk }: &CustomerMetricLabels) -> bool {
+    pub fn customer_exists(view: &View, CustomerMetricLabels { account, trunk }: &CustomerMetricLabels) -> bool {
         match trunk {
             Some(trunk) => view.trunk(trunk).is_some_and(|trunk| trunk.account == *account),
             None => account.as_ref().is_none_or(|account| view.account(account).is_some()),

@@ -4,6 +4,7 @@
 use crate::transport::resolver::ResolveError;
 use ::call::effect::GatewayOutcome;
 use rustc_hash::FxHashMap;
+use sip::status;
 use std::fmt;
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ impl TrunkFault {
     pub(super) const fn of_call(outcome: GatewayOutcome) -> Option<Self> {
         match outcome {
             GatewayOutcome::Alive => None,
-            GatewayOutcome::Unavailable(_) => Some(Self::Answers(503)),
+            GatewayOutcome::Unavailable(_) => Some(Self::Answers(status::SERVICE_UNAVAILABLE)),
             GatewayOutcome::Timeout => Some(Self::Silent),
             GatewayOutcome::Unreachable => Some(Self::Unreachable),
             GatewayOutcome::Tls(fault) => Some(Self::Tls(fault)),
@@ -68,14 +69,14 @@ pub(crate) struct TrunkFaults {
 
 impl TrunkFaults {
     /// Records a gateway's latest failure, or clears it with `None`.
-    pub(super) fn note(&mut self, gateway: &Arc<str>, trouble: Option<TrunkFault>) {
-        match trouble {
-            Some(trouble) => drop(self.gateways.insert(Arc::clone(gateway), trouble)),
+    pub(super) fn record_gateway_fault(&mut self, gateway: &Arc<str>, fault: Option<TrunkFault>) {
+        match fault {
+            Some(fault) => drop(self.gateways.insert(Arc::clone(gateway), fault)),
             None => drop(self.gateways.remove(gateway)),
         }
     }
 
-    pub(super) fn of(&self, gateway: &str) -> Option<TrunkFault> {
+    pub(super) fn gateway_fault(&self, gateway: &str) -> Option<TrunkFault> {
         self.gateways.get(gateway).copied()
     }
 }

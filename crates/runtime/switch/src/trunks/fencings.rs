@@ -27,12 +27,20 @@ struct ObservedMembers {
 
 impl FencingTracker {
     /// Checks the membership. Returns `false` if nothing relevant to trunks has changed since the last check.
-    pub(super) fn follow(&self, cluster: &Cluster) -> bool {
-        let (replicated, now) = (cluster.replicated(), supervise::now().mono);
+    pub(super) fn follow_membership(&self, cluster: &Cluster) -> bool {
+        let replicated = cluster.replicated_state();
+        let now = supervise::now().mono;
         let up = replicated.members().keys().copied().filter(|node| cluster.is_up(*node)).collect();
         // Without a quorum, nothing but this changes when another node fails.
         let dead = replicated.members().keys().filter(|node| !cluster.is_up(**node) && cluster.is_dead(**node)).count();
-        let stamp = (replicated.version, cluster.incarnation(), cluster.acting(now), up, dead, cluster.is_alone());
+        let stamp = (
+            replicated.version,
+            cluster.incarnation(),
+            cluster.served_shards_hash(now),
+            up,
+            dead,
+            cluster.is_isolated(),
+        );
         let mut seen = self.0.lock();
         let changed = seen.stamp != stamp;
         seen.stamp = stamp;
@@ -61,7 +69,7 @@ impl FencingTracker {
 
     /// The nodes that recently failed or restarted, each with the incarnation that ended and the time when that was
     /// observed.
-    pub(super) fn recent(&self, now: Instant) -> Vec<(NodeId, u64, Instant)> {
+    pub(super) fn recent_fencings(&self, now: Instant) -> Vec<(NodeId, u64, Instant)> {
         let seen = self.0.lock();
         seen.ended.iter().copied().filter(|(_, _, at)| now.since(*at) < FENCING_RETENTION).collect()
     }

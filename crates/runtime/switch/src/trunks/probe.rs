@@ -15,7 +15,7 @@ use schema::{Gateway, Registration, Trunk};
 use sip::addr::NameAddr;
 use sip::digest::Challenge;
 use sip::header::expires_seconds;
-use sip::{Flow, Message, MessageBuilder, Method, Name, Transport};
+use sip::{Flow, Message, MessageBuilder, Method, Name, Transport, status};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub(crate) struct CarrierRegisterSession {
     challenges: Vec<Challenge>,
     seed: u64,
     /// The carrier's service route.
-    way: Option<Arc<str>>,
+    service_route: Option<Arc<str>>,
     /// The flow of the last successful REGISTER.
     pub(super) flow: Option<Flow>,
     /// Our Contact URI in the last REGISTER, before the trunk's rules.
@@ -41,7 +41,7 @@ pub(crate) struct CarrierRegisterSession {
     /// Another node's Contact URI, to remove before the next REGISTER.
     pub(super) replaces: Option<Arc<str>>,
     /// The bindings in the last 2xx response.
-    pub(super) listing: CarrierRegistrarBindings,
+    pub(super) bindings: CarrierRegistrarBindings,
 }
 
 impl CarrierRegisterSession {
@@ -51,17 +51,17 @@ impl CarrierRegisterSession {
             cseq: 0,
             challenges: Vec::new(),
             seed,
-            way: None,
+            service_route: None,
             flow: None,
             contact: None,
             replaces: None,
-            listing: CarrierRegistrarBindings::default(),
+            bindings: CarrierRegistrarBindings::default(),
         }
     }
 
-    pub(super) fn binding(&self, node: placement::NodeId) -> CarrierRegistrationRoute {
+    pub(super) fn registration_route(&self, node: placement::NodeId) -> CarrierRegistrationRoute {
         CarrierRegistrationRoute {
-            route: self.way.clone(),
+            route: self.service_route.clone(),
             server: self.flow.map(|flow| flow.remote),
             source: self.flow.map(|flow| (node, flow.local)),
             contact: self.contact.clone(),
@@ -102,14 +102,19 @@ pub(super) struct TrunkRequestSender {
 }
 
 impl TrunkRequestSender {
-    fn way(&self, trunk: Option<&Trunk>, transport: Transport, remote: SocketAddr) -> Option<OutgoingSipPath> {
-        let locals = self.clients.outlet.locals.for_trunk(trunk);
-        let local = locals.pick(transport, remote)?;
+    fn outgoing_path(
+        &self,
+        trunk: Option<&Trunk>,
+        transport: Transport,
+        remote: SocketAddr,
+    ) -> Option<OutgoingSipPath> {
+        let locals = self.clients.sip_sender.locals.filter_for_trunk(trunk);
+        let local = locals.pick_listener(transport, remote)?;
         let flow = Flow::new(transport, local.bound, remote);
-        let route = trunk.and_then(hops::proxy_of).map(|proxy| NextHop::route_through(proxy, transport));
+        let route = trunk.and_then(hops::proxy_of).map(|proxy| NextHop::outbound_proxy_route(proxy, transport));
         Some(OutgoingSipPath {
-            advertised: locals.advertised(&flow).into_owned(),
-            contact: locals.advertised_to(&flow, trunk).into_owned(),
+            advertised: locals.advertised_address(&flow).into_owned(),
+            contact: locals.advertised_address_for_trunk(&flow, trunk).into_owned(),
             route,
             flow,
         })
@@ -117,8 +122,8 @@ impl TrunkRequestSender {
 
     /// Pings a gateway with OPTIONS (RFC 3261 §11). All targets are pinged at once, since a call can use any that
     /// answers.
-    pub(super) async fn ping(&self, trunk: Option<&Trunk>, gateway: &Gateway) -> GatewayPingResult {
-        let hops = match hops::find(
+    pub(super) async fn ping_gateway(&self, trunk: Option<&Trunk>, gateway: &Gateway) -> GatewayPingResult {
+        let hops = match hops::resolve_gateways(
             &self.resolver,
             std::slice::from_ref(gateway),
             trunk.and_then(hops::proxy_of),
@@ -130,12 +135,13 @@ impl TrunkRequestSender {
             Err(why) => return (GatewayRequestOutcome::Silence, Some(TrunkFault::Unresolved(why))),
         };
         let mut asked = JoinSet::new();
-        for way in hops.iter().filter_map(|hop| self.way(trunk, hop.transport, hop.remote)) {
-            let (prober, branch) = (self.clone(), self.clients.branch(random::seed()));
-            let request = rewrite_probe(trunk, options(gateway, &way, &branch));
+        for way in hops.iter().filter_map(|hop| self.outgoing_path(trunk, hop.transport, hop.remote)) {
+            let prober = self.clone();
+            let branch = self.clients.new_branch(random::seed());
+            let request = rewrite_probe(trunk, build_options(gateway, &way, &branch));
             asked.spawn(async move {
                 let shown = prober.unless_tls_fails(way.flow, prober.ping_target(&branch, request, way.flow)).await;
-                shown.unwrap_or_else(|trouble| (GatewayRequestOutcome::Silence, Some(trouble)))
+                shown.unwrap_or_else(|fault| (GatewayRequestOutcome::Silence, Some(fault)))
             });
         }
         let silent = (GatewayRequestOutcome::Silence, Some(TrunkFault::Silent));
@@ -155,7 +161,7 @@ impl TrunkRequestSender {
 
     /// Runs a request, or returns as soon as TLS to its target fails.
     async fn unless_tls_fails<T>(&self, to: Flow, request: impl Future<Output = T>) -> Result<T, TrunkFault> {
-        let fault = self.clients.outlet.transports.tls_fault(to.remote);
+        let fault = self.clients.sip_sender.transports.tls_fault(to.remote);
         tokio::select! {
             biased;
             result = request => Ok(result),
@@ -164,10 +170,10 @@ impl TrunkRequestSender {
     }
 
     async fn ping_target(&self, branch: &str, request: Bytes, flow: Flow) -> GatewayPingResult {
-        match self.clients.request(branch, request, flow).await {
+        match self.clients.send_request(branch, request, flow).await {
             Ok(response) => {
                 let code = response.code().unwrap_or(0);
-                let outcome = GatewayRequestOutcome::of(code, pause(&response));
+                let outcome = GatewayRequestOutcome::of(code, retry_after(&response));
                 (outcome, (outcome != GatewayRequestOutcome::Response).then_some(TrunkFault::Answers(code)))
             }
             Err(_) => (GatewayRequestOutcome::Silence, Some(TrunkFault::Silent)),
@@ -177,7 +183,7 @@ impl TrunkRequestSender {
     /// Registers with the carrier for `expires` seconds, or unregisters with 0. Returns the registrar's answer, and the
     /// cause to report if that answer is a failure. Fails over to the next server on timeout or overload (RFC 3263
     /// §4.3).
-    pub(super) async fn register(
+    pub(super) async fn register_with_carrier(
         &self,
         trunk: &Trunk,
         credentials: &mut CarrierRegisterSession,
@@ -186,9 +192,9 @@ impl TrunkRequestSender {
         self.ask_registrar(trunk, credentials, Some(expires)).await
     }
 
-    /// Fetches the bindings into [`CarrierRegisterSession::listing`] (RFC 3261 §10.2.3), and returns whether that
+    /// Fetches the bindings into [`CarrierRegisterSession::bindings`] (RFC 3261 §10.2.3), and returns whether that
     /// succeeded.
-    pub(super) async fn fetch(&self, trunk: &Trunk, credentials: &mut CarrierRegisterSession) -> bool {
+    pub(super) async fn fetch_bindings(&self, trunk: &Trunk, credentials: &mut CarrierRegisterSession) -> bool {
         for _ in 0..=MAX_REGISTRATION_CHALLENGES {
             let (answer, _) = self.ask_registrar(trunk, credentials, None).await;
             if answer != RegisterOutcome::Challenged {
@@ -206,7 +212,7 @@ impl TrunkRequestSender {
     ) -> (RegisterOutcome, TrunkFault) {
         let mut last = (RegisterOutcome::Silence, TrunkFault::Silent);
         let Some(row) = trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()) else { return last };
-        let Some(registrar) = hops::registrar(trunk) else { return last };
+        let Some(registrar) = hops::registrar_as_gateway(trunk) else { return last };
         let transport = hops::registration_transport(trunk);
         // The same seed every time: a refresh goes to the server that holds the binding.
         let (host, port) = registrar.host_port();
@@ -214,21 +220,22 @@ impl TrunkRequestSender {
             Ok(targets) => targets,
             Err(why) => return (RegisterOutcome::Silence, TrunkFault::Unresolved(why)),
         };
-        for way in targets.iter().filter_map(|target| self.way(Some(trunk), target.transport, target.address)) {
+        for way in targets.iter().filter_map(|target| self.outgoing_path(Some(trunk), target.transport, target.address))
+        {
             let asked = tokio::time::timeout(
                 CARRIER_REGISTER_TIMEOUT,
                 self.register_at(trunk, row, credentials, expires, &way),
             );
             let asked = match self.unless_tls_fails(way.flow, asked).await {
                 Ok(asked) => asked,
-                Err(trouble) => {
-                    last = (RegisterOutcome::Silence, trouble);
+                Err(fault) => {
+                    last = (RegisterOutcome::Silence, fault);
                     continue;
                 }
             };
             let (answer, code) = asked.unwrap_or((RegisterOutcome::Silence, 0));
             last = (answer, if code == 0 { TrunkFault::Silent } else { TrunkFault::Answers(code) });
-            if answer != RegisterOutcome::Silence && code != 503 {
+            if answer != RegisterOutcome::Silence && code != status::SERVICE_UNAVAILABLE {
                 break;
             }
         }
@@ -245,9 +252,13 @@ impl TrunkRequestSender {
         expires: Option<u32>,
         way: &OutgoingSipPath,
     ) -> (RegisterOutcome, u16) {
-        if let Some(contact) = credentials.replaces.clone().filter(|_| expires.is_some_and(|seconds| seconds > 0)) {
+        if let Some(contact) = credentials.replaces.clone()
+            && expires.is_some_and(|seconds| seconds > 0)
+        {
             for _ in 0..=MAX_REGISTRATION_CHALLENGES {
-                if self.bind(trunk, row, credentials, (&contact, Some(0)), way).await.0 != RegisterOutcome::Challenged {
+                if self.send_register(trunk, row, credentials, (&contact, Some(0)), way).await.0
+                    != RegisterOutcome::Challenged
+                {
                     break;
                 }
             }
@@ -255,11 +266,11 @@ impl TrunkRequestSender {
         }
         let contact = format!("sip:{}@{}{}", trunk.name, way.contact, way.uri_parameter());
         credentials.contact = Some(contact.as_str().into());
-        self.bind(trunk, row, credentials, (&contact, expires), way).await
+        self.send_register(trunk, row, credentials, (&contact, expires), way).await
     }
 
     /// Sends one REGISTER, and returns the answer with its status code. Without `expires`, it changes no binding.
-    async fn bind(
+    async fn send_register(
         &self,
         trunk: &Trunk,
         row: &Registration,
@@ -267,11 +278,11 @@ impl TrunkRequestSender {
         (contact, expires): (&str, Option<u32>),
         way: &OutgoingSipPath,
     ) -> (RegisterOutcome, u16) {
-        let branch = self.clients.branch(random::seed());
+        let branch = self.clients.new_branch(random::seed());
         let uri = format!("sip:{}", row.registrar);
         let us = format!("<sip:{}@{}>", row.user().replace('@', "%40"), row.domain());
         credentials.cseq += 1;
-        let builder = head(Method::Register, &uri, way, &branch)
+        let builder = begin_request(Method::Register, &uri, way, &branch)
             .header(Name::From, format_args!("{us};tag={:x}", random::seed()))
             .header(Name::To, &us)
             .header(Name::CallId, &credentials.call_id)
@@ -293,31 +304,41 @@ impl TrunkRequestSender {
                 challenge.authorize(row.digest_name(), &row.password, "REGISTER", request.uri(), random::seed());
             builder.add(challenge.header(), value);
         }
-        match self.clients.request(&branch, builder.finish(), way.flow).await {
-            Ok(response) => (answer(&response, credentials, contact, way.flow), response.code().unwrap_or(0)),
+        match self.clients.send_request(&branch, builder.finish(), way.flow).await {
+            Ok(response) => {
+                (read_register_outcome(&response, credentials, contact, way.flow), response.code().unwrap_or(0))
+            }
             Err(_) => (RegisterOutcome::Silence, 0),
         }
     }
 }
 
-fn pause(response: &Message) -> Option<Duration> {
+fn retry_after(response: &Message) -> Option<Duration> {
     response.retry_after().map(|seconds| Duration::from_secs(seconds.into()))
 }
 
-fn answer(response: &Message, credentials: &mut CarrierRegisterSession, contact: &str, flow: Flow) -> RegisterOutcome {
-    let refused = || RegisterOutcome::Refused { retry_after: pause(response) };
+fn read_register_outcome(
+    response: &Message,
+    credentials: &mut CarrierRegisterSession,
+    contact: &str,
+    flow: Flow,
+) -> RegisterOutcome {
+    let refused = || RegisterOutcome::Refused { retry_after: retry_after(response) };
     match response.code().unwrap_or(0) {
         200..300 => {
-            (credentials.way, credentials.flow) = (service_route::in_answer(response), Some(flow));
-            credentials.listing = listing(response, contact);
-            RegisterOutcome::Accepted { expires: granted(response, contact) }
+            credentials.service_route = service_route::service_route_of_response(response);
+            credentials.flow = Some(flow);
+            credentials.bindings = read_bindings(response, contact);
+            RegisterOutcome::Accepted { expires: granted_expiry(response, contact) }
         }
-        401 | 407 => Challenge::choose(response).map_or_else(refused, |challenge| {
-            credentials.challenges.retain(|former| former.header() != challenge.header());
-            credentials.challenges.push(challenge);
-            RegisterOutcome::Challenged
-        }),
-        423 => response
+        status::UNAUTHORIZED | status::PROXY_AUTHENTICATION_REQUIRED => {
+            Challenge::choose(response).map_or_else(refused, |challenge| {
+                credentials.challenges.retain(|former| former.header() != challenge.header());
+                credentials.challenges.push(challenge);
+                RegisterOutcome::Challenged
+            })
+        }
+        status::INTERVAL_TOO_BRIEF => response
             .get(Name::MinExpires)
             .and_then(|seconds| seconds.trim().parse().ok())
             .map_or_else(refused, |min_expires| RegisterOutcome::TooBrief { min_expires }),
@@ -330,7 +351,7 @@ fn answer(response: &Message, credentials: &mut CarrierRegisterSession, contact:
 }
 
 /// The cluster's bindings in a response. All nodes use the same user part, unlike other devices on the account.
-fn listing(response: &Message, contact: &str) -> CarrierRegistrarBindings {
+fn read_bindings(response: &Message, contact: &str) -> CarrierRegistrarBindings {
     let listed = || response.values(Name::Contact).filter_map(NameAddr::parse);
     let others = listed().filter(|addr| addr.uri != contact && addr.uri.split('@').next() == contact.split('@').next());
     let longest = others.filter_map(|addr| addr.params.get("expires").map(expires_seconds)).max();
@@ -342,7 +363,7 @@ fn listing(response: &Message, contact: &str) -> CarrierRegistrarBindings {
 
 /// The expiry granted to our Contact. The response also lists other bindings (RFC 3261 §10.3). If the registrar rewrote
 /// our Contact, falls back to Expires, then to the shortest expiry.
-fn granted(response: &Message, contact: &str) -> Option<u32> {
+fn granted_expiry(response: &Message, contact: &str) -> Option<u32> {
     let listed: Vec<(bool, u32)> = response
         .values(Name::Contact)
         .filter_map(NameAddr::parse)
@@ -352,10 +373,10 @@ fn granted(response: &Message, contact: &str) -> Option<u32> {
     ours.or_else(|| response.get(Name::Expires).map(expires_seconds)).or_else(|| listed.iter().map(|(_, s)| *s).min())
 }
 
-fn options(gateway: &Gateway, way: &OutgoingSipPath, branch: &str) -> Bytes {
+fn build_options(gateway: &Gateway, way: &OutgoingSipPath, branch: &str) -> Bytes {
     let uri = format!("sip:{}{}", gateway.address, way.uri_parameter());
     let us = format!("<sip:ping@{}>", way.contact);
-    head(Method::Options, &uri, way, branch)
+    begin_request(Method::Options, &uri, way, branch)
         .header(Name::From, format_args!("{us};tag={:x}", random::seed()))
         .header(Name::To, format_args!("<{uri}>"))
         .header(Name::CallId, format_args!("{:016x}", random::seed()))
@@ -365,7 +386,7 @@ fn options(gateway: &Gateway, way: &OutgoingSipPath, branch: &str) -> Bytes {
         .finish()
 }
 
-fn head(method: Method, uri: &str, way: &OutgoingSipPath, branch: &str) -> MessageBuilder {
+fn begin_request(method: Method, uri: &str, way: &OutgoingSipPath, branch: &str) -> MessageBuilder {
     let via =
         format_args!("SIP/2.0/{} {};branch={branch};rport", way.flow.transport.via_token(), way.advertised).to_string();
     let mut builder = MessageBuilder::request(method, uri).header(Name::Via, via);

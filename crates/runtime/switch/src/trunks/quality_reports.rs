@@ -8,6 +8,7 @@ use primitives::clock::Wall;
 use routing::CallOrigin;
 use routing::quality::{FinishedAttempt, destination};
 use schema::Prefix;
+use sip::q850;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The first inter-node protocol version with [`TrunkMeshMessage::Quality`].
@@ -32,12 +33,15 @@ impl LastQualityReportTime {
 
 /// Whether a Q.850 cause is due to the callee or the called number rather than the carrier.
 pub(super) const fn is_of_callee(q850: u16) -> bool {
-    matches!(q850, 1 | 16..=22 | 28)
+    matches!(
+        q850,
+        q850::UNALLOCATED_NUMBER | q850::NORMAL_CLEARING..=q850::NUMBER_CHANGED | q850::INVALID_NUMBER_FORMAT
+    )
 }
 
 impl Trunks {
     /// Counts a finished attempt in the trunk quality statistics, if any routing plan routes by quality.
-    pub(crate) fn measure(&self, record: &CdrOperation) {
+    pub(crate) fn count_attempt_quality(&self, record: &CdrOperation) {
         let CdrOperation::Close(row) = record else { return };
         let view = self.tables.load();
         // An unused answer belongs to an attempt that has a row of its own.
@@ -59,7 +63,7 @@ impl Trunks {
             mos: row.extension.audio.as_ref().and_then(|audio| audio.callee).map_or(row.mos, |leg| leg.mos),
         };
         let now = supervise::now().wall;
-        self.quality.note(self.cluster.me(), &row.egress_trunk, destination(prefix, &called), &finished, now);
+        self.quality.note(self.cluster.own_node_id(), &row.egress_trunk, destination(prefix, &called), &finished, now);
     }
 
     /// Sends this node's trunk quality statistics to the other nodes when due. It runs periodically, so the latest
@@ -72,7 +76,8 @@ impl Trunks {
     }
 
     fn report_quality(&self, now: Wall) {
-        let (me, replicated) = (self.cluster.me(), self.cluster.replicated());
+        let me = self.cluster.own_node_id();
+        let replicated = self.cluster.replicated_state();
         let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
         let others: Vec<u64> =
             others.filter(|member| member.protocol >= TRUNK_QUALITY_PROTOCOL).map(|member| member.id).collect();
@@ -82,7 +87,7 @@ impl Trunks {
         for counts in self.quality.latest(me, now).chunks(TRUNK_QUALITY_COUNTS_PER_MESSAGE) {
             let message = TrunkMeshMessage::Quality { node: me, counts: counts.to_vec() };
             for other in &others {
-                message.clone().send(&self.cluster, *other);
+                message.clone().send_to(&self.cluster, *other);
             }
         }
     }

@@ -20,7 +20,7 @@ use schema::Trunk;
 pub(super) struct QuotaCoordinator {
     leader: Option<(QuotaLeaderTerm, QuotaLeader)>,
     /// Whether this node may currently act as the trunk's quota coordinator.
-    acts: bool,
+    may_act: bool,
     /// The failed or restarted nodes, with their incarnations, that have already been reported to the trunk's quota
     /// coordinator.
     reported: Vec<(NodeId, u64)>,
@@ -29,26 +29,26 @@ pub(super) struct QuotaCoordinator {
 impl QuotaCoordinator {
     /// Checks whether this node is the trunk's quota coordinator and, if so, updates the coordinator with the current
     /// cluster members and limits.
-    pub(super) fn follow(&mut self, now: Instant, trunk: &Trunk, cluster: &Cluster, fencings: &FencingTracker) {
+    pub(super) fn follow_cluster(&mut self, now: Instant, trunk: &Trunk, cluster: &Cluster, fencings: &FencingTracker) {
         let shard = shard_of(&trunk.name);
         let limits = Limits::of(trunk);
-        let epoch = cluster.replicated().shard(shard).epoch.into();
+        let epoch = cluster.replicated_state().shard(shard).epoch.into();
         let term = QuotaLeaderTerm { epoch, incarnation: cluster.incarnation() };
-        let has_paused = !self.acts;
-        self.acts = cluster.acts_for(shard, now);
-        let is_over = limits.is_none() || !self.acts && self.leader.as_ref().is_none_or(|(known, _)| *known != term);
+        let has_paused = !self.may_act;
+        self.may_act = cluster.may_serve_shard(shard, now);
+        let is_over = limits.is_none() || !self.may_act && self.leader.as_ref().is_none_or(|(known, _)| *known != term);
         if is_over {
             self.leader = None;
             return;
         }
-        let members = members(cluster);
+        let members = quota_members(cluster);
         let is_new = self.leader.as_ref().is_none_or(|(known, _)| *known != term);
         if is_new {
-            self.leader = Some((term, QuotaLeader::new(now, cluster.me(), term, limits, &members)));
+            self.leader = Some((term, QuotaLeader::new(now, cluster.own_node_id(), term, limits, &members)));
             self.reported.clear();
         }
         let Some((_, leader)) = &mut self.leader else { return };
-        let recent = fencings.recent(now);
+        let recent = fencings.recent_fencings(now);
         for (node, incarnation, at) in recent.iter().copied() {
             if !self.reported.contains(&(node, incarnation)) {
                 leader.handle_input(now, quota::leader::QuotaLeaderInput::Fenced { node, incarnation, at });
@@ -56,7 +56,7 @@ impl QuotaCoordinator {
         }
         self.reported = recent.into_iter().map(|(node, incarnation, _)| (node, incarnation)).collect();
         if !is_new {
-            if has_paused && self.acts {
+            if has_paused && self.may_act {
                 leader.resume_after_pause(now);
             }
             leader.handle_input(now, quota::leader::QuotaLeaderInput::Members(members));
@@ -66,27 +66,33 @@ impl QuotaCoordinator {
 
     /// The number of the trunk's channels that are allocated to nodes; `None` unless this node is its quota coordinator
     /// and has finished counting them.
-    pub(super) fn lent(&self) -> Option<u32> {
+    pub(super) fn allocated_channels(&self) -> Option<u32> {
         self.leader
             .as_ref()
-            .filter(|(_, leader)| self.acts && !leader.is_counting())
+            .filter(|(_, leader)| self.may_act && !leader.is_counting())
             .map(|(_, leader)| leader.granted())
     }
 
     /// Handles a node's request for trunk quota. If this node is not the trunk's quota coordinator it ignores the
     /// request, and the sender retries once it knows which node is.
-    pub(super) fn asked(&mut self, now: Instant, request: QuotaMemberRequest) {
-        if let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) {
+    pub(super) fn handle_request(&mut self, now: Instant, request: QuotaMemberRequest) {
+        if let Some((_, leader)) = self.leader.as_mut()
+            && self.may_act
+        {
             leader.handle_input(now, quota::leader::QuotaLeaderInput::Request(request));
         }
     }
 
     /// Runs the due work of the trunk's quota coordinator, if that is this node. Returns its replies with their
     /// recipients, and its next deadline.
-    pub(super) fn settle(&mut self, now: Instant) -> (Vec<(NodeId, QuotaLeaderReply)>, Option<Instant>) {
-        let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) else { return (Vec::new(), None) };
+    pub(super) fn run_due_work(&mut self, now: Instant) -> (Vec<(NodeId, QuotaLeaderReply)>, Option<Instant>) {
+        if !self.may_act {
+            return (Vec::new(), None);
+        }
+        let Some((_, leader)) = self.leader.as_mut() else { return (Vec::new(), None) };
         leader.handle_timeout(now);
-        let (mut superseded, mut replies) = (false, Vec::new());
+        let mut superseded = false;
+        let mut replies = Vec::new();
         while let Some(effect) = leader.poll_effect() {
             match effect {
                 quota::leader::Effect::Send { to, reply } => replies.push((to, reply)),
@@ -102,8 +108,8 @@ impl QuotaCoordinator {
 }
 
 /// All nodes that may hold quota of a trunk.
-fn members(cluster: &Cluster) -> Vec<NodeIncarnation> {
-    let replicated = cluster.replicated();
+fn quota_members(cluster: &Cluster) -> Vec<NodeIncarnation> {
+    let replicated = cluster.replicated_state();
     let takes_part =
         replicated.members().values().filter(|member| !member.witness && member.liveness != Liveness::Fenced);
     takes_part

@@ -60,6 +60,10 @@ enum ReachabilityMessage {
 impl WireFormat for ReachabilityMessage {
     type Protobuf = proto::ReachMessage;
 
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
+
     fn into_protobuf(self) -> Self::Protobuf {
         let content = match self {
             Self::Report(report) => Content::Report(ReachReport {
@@ -135,7 +139,7 @@ impl WireConvert<ProbedPeer> for UplinkProbeTarget {
 
 impl Trunks {
     /// Handles a [`MessageKind::Reach`] message; `false` if it cannot be decoded.
-    pub(crate) fn receive_reach(
+    pub(crate) fn receive_reachability(
         &self,
         relay: &relay::Handle,
         from: NodeId,
@@ -143,7 +147,8 @@ impl Trunks {
         reply: Option<ReplySender>,
     ) -> bool {
         let probe = |plane, targets, reply: ReplySender| {
-            let (prober, relay) = (self.prober.clone(), relay.clone());
+            let prober = self.prober.clone();
+            let relay = relay.clone();
             supervise::spawn(async move {
                 if any_answers(&prober, &relay, plane, targets).await {
                     reply.send(Bytes::new());
@@ -153,7 +158,7 @@ impl Trunks {
         match (ReachabilityMessage::decode(body), reply) {
             (Some(ReachabilityMessage::Report(report)), _) => self.store_report(from, report),
             (Some(ReachabilityMessage::KeepDrained), _) => {
-                self.cluster.reach.is_kept_drained.store(true, Ordering::Relaxed)
+                self.cluster.reachability.is_kept_drained.store(true, Ordering::Relaxed)
             }
             (Some(ReachabilityMessage::Probe(targets)), Some(reply)) => probe(ProbeSourcePorts::Sip, targets, reply),
             (Some(ReachabilityMessage::ProbeMedia(targets)), Some(reply)) => {
@@ -168,42 +173,45 @@ impl Trunks {
 
     /// Notifies a node that an operator has drained it, so that it stays drained even if it had drained itself before.
     pub fn keep_drained(&self, node: NodeId) {
-        if self.speaks_reach(node) {
-            self.cluster.cast(node, MessageKind::Reach, ReachabilityMessage::KeepDrained);
+        if self.supports_reachability_reports(node) {
+            self.cluster.send_to_node(node, MessageKind::Reach, ReachabilityMessage::KeepDrained);
         }
     }
 
     /// Sends this node's reachability report to all other nodes.
     pub(crate) fn send_report(&self, report: &NodeReachabilityReport) {
-        let replicated = self.cluster.replicated();
-        for node in replicated.members().keys().filter(|node| **node != self.cluster.me() && self.speaks_reach(**node))
+        let replicated = self.cluster.replicated_state();
+        for node in replicated
+            .members()
+            .keys()
+            .filter(|node| **node != self.cluster.own_node_id() && self.supports_reachability_reports(**node))
         {
-            self.cluster.cast(*node, MessageKind::Reach, ReachabilityMessage::Report(report.clone()));
+            self.cluster.send_to_node(*node, MessageKind::Reach, ReachabilityMessage::Report(report.clone()));
         }
     }
 
-    fn speaks_reach(&self, node: NodeId) -> bool {
+    fn supports_reachability_reports(&self, node: NodeId) -> bool {
         self.cluster
-            .replicated()
+            .replicated_state()
             .member(node)
             .is_some_and(|member| !member.witness && member.protocol >= REACHABILITY_PROTOCOL)
     }
 
     /// The trunks that have no gateway usable from this node.
-    pub(crate) fn unreachable(&self, now: Instant) -> BTreeSet<Name> {
+    pub(crate) fn unreachable_trunks(&self, now: Instant) -> BTreeSet<Name> {
         let view = self.view();
         let down = view.trunks().filter(|trunk| self.is_down(trunk, now));
         down.map(|trunk| Arc::clone(&trunk.name)).take(MAX_REPORTED_UNREACHABLE_TRUNKS).collect()
     }
 
     /// Gateways that answer this node's pings, and so should answer its probes.
-    pub(crate) fn pinged(&self) -> Vec<UplinkProbeTarget> {
+    pub(crate) fn responding_gateways(&self) -> Vec<UplinkProbeTarget> {
         let view = self.view();
         // A probe belongs to no trunk, and would not use its address.
         let trunks = view.trunks().filter(|trunk| trunk.local_address.is_empty());
         let targets = trunks.filter_map(|trunk| {
-            let gate = self.known(&trunk.name)?;
-            let gateways = gate.gateways.lock();
+            let runtime = self.find_runtime(&trunk.name)?;
+            let gateways = runtime.gateways.lock();
             let gateway =
                 gateways.gateways().iter().find(|it| it.row().ping_seconds > 0 && it.state() == GatewayState::Up)?;
             let Gateway { address, transport, .. } = hops::first_hop(gateway.row(), hops::proxy_of(trunk));
@@ -213,7 +221,7 @@ impl Trunks {
     }
 
     /// Whether any of these peers responds to this node within [`UPLINK_PROBE_TIMEOUT`].
-    pub(crate) async fn probe(
+    pub(crate) async fn probe_peers(
         &self,
         relay: &relay::Handle,
         plane: ProbeSourcePorts,
@@ -223,7 +231,7 @@ impl Trunks {
     }
 
     /// Whether any of these peers responds to any of these other nodes.
-    pub(crate) async fn probe_from(
+    pub(crate) async fn probe_peers_from_other_nodes(
         &self,
         nodes: &[NodeId],
         plane: ProbeSourcePorts,
@@ -236,11 +244,11 @@ impl Trunks {
                 ProbeSourcePorts::Media => ReachabilityMessage::ProbeMedia(targets.clone()),
             };
             let cluster = Arc::clone(&self.cluster);
-            asked.spawn(
-                async move { cluster.ask(node, MessageKind::Reach, probe, UPLINK_PROBE_TIMEOUT).await.is_some() },
-            );
+            asked.spawn(async move {
+                cluster.ask_node(node, MessageKind::Reach, probe, UPLINK_PROBE_TIMEOUT).await.is_some()
+            });
         }
-        any(asked).await
+        any_task_succeeds(asked).await
     }
 }
 
@@ -253,21 +261,23 @@ async fn any_answers(
 ) -> bool {
     let mut pings = JoinSet::new();
     for UplinkProbeTarget { address, transport } in targets.into_iter().take(MAX_UPLINK_PROBE_TARGETS) {
-        let (prober, gateway) =
-            (prober.clone(), Gateway { address, transport, priority: 0, weight: 0, ping_seconds: 0 });
+        let prober = prober.clone();
+        let gateway = Gateway { address, transport, priority: 0, weight: 0, ping_seconds: 0 };
         let relay = relay.clone();
         pings.spawn(async move {
             match plane {
-                ProbeSourcePorts::Sip => prober.ping(None, &gateway).await.0 != GatewayRequestOutcome::Silence,
-                ProbeSourcePorts::Media => media_probe::ping(&prober.resolver, &relay, gateway).await.is_some(),
+                ProbeSourcePorts::Sip => prober.ping_gateway(None, &gateway).await.0 != GatewayRequestOutcome::Silence,
+                ProbeSourcePorts::Media => {
+                    media_probe::ping_from_media_port(&prober.resolver, &relay, gateway).await.is_some()
+                }
             }
         });
     }
-    tokio::time::timeout(UPLINK_PROBE_TIMEOUT, any(pings)).await.unwrap_or(false)
+    tokio::time::timeout(UPLINK_PROBE_TIMEOUT, any_task_succeeds(pings)).await.unwrap_or(false)
 }
 
 /// Returns `true` as soon as one task does, and cancels the other tasks.
-async fn any(mut tasks: JoinSet<bool>) -> bool {
+async fn any_task_succeeds(mut tasks: JoinSet<bool>) -> bool {
     while let Some(result) = tasks.join_next().await {
         if result.unwrap_or(false) {
             return true;

@@ -17,7 +17,7 @@ const ROUTE_REPORT_PROTOCOL: u32 = 21;
 const MAX_UNSENT_ROUTE_OBSERVATIONS: usize = 10_000;
 
 /// The result that a CDR operation reports for an attempt that was sent.
-fn outcome(record: &CdrOperation) -> Option<(&CdrRow, AttemptOutcome)> {
+fn attempt_outcome(record: &CdrOperation) -> Option<(&CdrRow, AttemptOutcome)> {
     let (row, is_closed) = if let CdrOperation::Open(row) = record {
         (row, false)
     } else if let CdrOperation::Close(row) = record {
@@ -40,8 +40,8 @@ fn outcome(record: &CdrOperation) -> Option<(&CdrRow, AttemptOutcome)> {
     Some((row, outcome))
 }
 
-fn observation(record: &CdrOperation) -> Option<AttemptObservation> {
-    let (row, outcome) = outcome(record)?;
+fn attempt_observation(record: &CdrOperation) -> Option<AttemptObservation> {
+    let (row, outcome) = attempt_outcome(record)?;
     let is_routed = |it: &::call::record::Destination| {
         matches!(it.direction(), ::call::record::CallDirection::Outbound | ::call::record::CallDirection::Forwarded)
     };
@@ -92,8 +92,8 @@ fn from_wire(wire: RouteObservation) -> Option<AttemptObservation> {
 
 impl Trunks {
     /// Counts an attempt for route health, if any plan uses that.
-    pub(crate) fn observe_route(&self, now: Wall, record: &CdrOperation) {
-        if let Some(observation) = self.tables.load().goes_by_health().then(|| observation(record)).flatten() {
+    pub(crate) fn observe_route_health(&self, now: Wall, record: &CdrOperation) {
+        if let Some(observation) = self.tables.load().goes_by_health().then(|| attempt_observation(record)).flatten() {
             self.apply_observation(now, &observation);
             let mut unsent = self.unsent_observations.lock();
             if unsent.len() < MAX_UNSENT_ROUTE_OBSERVATIONS {
@@ -110,8 +110,9 @@ impl Trunks {
     }
 
     /// Sends what has happened since the last call to the other nodes.
-    pub(super) fn share_routes(&self) {
-        let (me, replicated) = (self.cluster.me(), self.cluster.replicated());
+    pub(super) fn share_route_health(&self) {
+        let me = self.cluster.own_node_id();
+        let replicated = self.cluster.replicated_state();
         let peers = || {
             replicated
                 .members()
@@ -119,20 +120,17 @@ impl Trunks {
                 .filter(|it| it.id != me && !it.witness && it.protocol >= ROUTE_REPORT_PROTOCOL)
         };
         let has_peers = peers().next().is_some();
-        let observations = std::mem::take(&mut *self.unsent_observations.lock())
-            .into_iter()
-            .filter(|_| has_peers)
-            .map(to_wire)
-            .collect();
-        let report = RouteReport { observations, notices: self.loops.take_unsent(has_peers) };
+        let unsent = std::mem::take(&mut *self.unsent_observations.lock());
+        let observations = if has_peers { unsent.into_iter().map(to_wire).collect() } else { Vec::new() };
+        let report = RouteReport { observations, notices: self.loops.take_unsent_notices(has_peers) };
         if report != RouteReport::default() {
-            peers().for_each(|peer| TrunkMeshMessage::Routes(report.clone()).send(&self.cluster, peer.id));
+            peers().for_each(|peer| TrunkMeshMessage::Routes(report.clone()).send_to(&self.cluster, peer.id));
         }
     }
 
-    pub(super) fn receive_routes(&self, report: RouteReport) {
+    pub(super) fn receive_route_health(&self, report: RouteReport) {
         let now = supervise::now();
-        self.loops.receive(now.mono, &report.notices);
+        self.loops.apply_remote_notices(now.mono, &report.notices);
         report.observations.into_iter().filter_map(from_wire).for_each(|it| self.apply_observation(now.wall, &it));
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct CarrierRegistrationRoute {
 }
 
 /// The Service-Route of a REGISTER response, as a Route header value.
-pub(super) fn in_answer(response: &Message) -> Option<Arc<str>> {
+pub(super) fn service_route_of_response(response: &Message) -> Option<Arc<str>> {
     let is_one = |name: &[u8]| name.eq_ignore_ascii_case(b"Service-Route");
     let lines = response.fields().iter().filter(|field| is_one(response.field_name(field)));
     let lines = lines.filter_map(|field| std::str::from_utf8(response.field_value(field)).ok());
@@ -44,7 +44,7 @@ pub(super) fn in_answer(response: &Message) -> Option<Arc<str>> {
 
 impl TrunkRuntime {
     /// Stores the result of a registration, and sends it to the other nodes.
-    pub(super) fn guided(&self, cluster: &Cluster, binding: CarrierRegistrationRoute) {
+    pub(super) fn store_registration_route(&self, cluster: &Cluster, binding: CarrierRegistrationRoute) {
         *self.binding.lock() = binding;
         self.send_service_route(cluster);
     }
@@ -59,15 +59,16 @@ impl TrunkRuntime {
             source,
             contact,
         };
-        let replicated = cluster.replicated();
-        let others = replicated.members().values().filter(|member| member.id != cluster.me() && !member.witness);
+        let replicated = cluster.replicated_state();
+        let others =
+            replicated.members().values().filter(|member| member.id != cluster.own_node_id() && !member.witness);
         for member in others.filter(|member| member.protocol >= SERVICE_ROUTE_PROTOCOL) {
-            message.clone().send(cluster, member.id);
+            message.clone().send_to(cluster, member.id);
         }
     }
 
     /// Whether a registration has succeeded.
-    pub(super) fn is_guided(&self) -> bool {
+    pub(super) fn has_registration_route(&self) -> bool {
         *self.binding.lock() != CarrierRegistrationRoute::default()
     }
 }
@@ -75,14 +76,16 @@ impl TrunkRuntime {
 impl Trunks {
     /// Adds the carrier's service route to an attempt's targets, and puts the server of the registration first among
     /// those of its gateway. With `same_source`, that server is reached through the node that has registered.
-    pub(crate) fn guide(&self, trunk: &Trunk, mut hops: NextHops) -> NextHops {
+    pub(crate) fn apply_service_route(&self, trunk: &Trunk, mut hops: NextHops) -> NextHops {
         let registers = trunk.egress.as_ref().and_then(|egress| egress.register.as_ref());
-        let Some(gate) = registers.and_then(|_| self.known(&trunk.name)) else { return hops };
-        let CarrierRegistrationRoute { route, server, source, .. } = gate.binding.lock().clone();
+        let Some(runtime) = registers.and_then(|_| self.find_runtime(&trunk.name)) else { return hops };
+        let CarrierRegistrationRoute { route, server, source, .. } = runtime.binding.lock().clone();
         for servers in hops.chunk_by_mut(|one, next| one.gateway == next.gateway) {
             servers.sort_by_key(|hop| Some(hop.remote) != server);
         }
-        if let Some((edge, local)) = source.filter(|_| registers.is_some_and(|row| row.same_source)) {
+        if let Some((edge, local)) = source
+            && registers.is_some_and(|row| row.same_source)
+        {
             for hop in hops.iter_mut().filter(|hop| Some(hop.remote) == server) {
                 hop.flow = self.cluster.usable_flow(Flow { edge, ..Flow::new(hop.transport, local, hop.remote) });
             }

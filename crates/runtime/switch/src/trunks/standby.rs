@@ -39,7 +39,11 @@ pub(super) struct IsolatedRegistrantState {
 
 impl IsolatedRegistrantState {
     /// Returns when to fetch again, or `None` if this node should register. A failed fetch has no `listing`.
-    pub(super) fn fetched(&mut self, now: Instant, listing: Option<CarrierRegistrarBindings>) -> Option<Instant> {
+    pub(super) fn on_bindings_fetched(
+        &mut self,
+        now: Instant,
+        listing: Option<CarrierRegistrarBindings>,
+    ) -> Option<Instant> {
         if let Some(listing) = listing {
             self.until = match (self.last.replace(listing), listing.others_end) {
                 (_, None) => None,
@@ -56,7 +60,7 @@ impl IsolatedRegistrantState {
     }
 
     /// Records the response to our own REGISTER, so that a rewritten Contact does not pass for another node's renewal.
-    pub(super) const fn registered(&mut self, listing: CarrierRegistrarBindings) {
+    pub(super) const fn on_registered(&mut self, listing: CarrierRegistrarBindings) {
         self.last = Some(listing);
     }
 }
@@ -76,28 +80,35 @@ mod tests {
     #[test]
     fn last_site_registers_when_no_other_node_renews() {
         let mut standby = IsolatedRegistrantState::default();
-        assert_eq!(standby.fetched(at(4), Some(ending(200))), Some(at(14)));
-        assert_eq!(standby.fetched(at(14), Some(ending(201))), None);
-        standby.registered(ending(314));
-        assert_eq!(standby.fetched(at(200), Some(ending(314))), None, "our own Contact, rewritten");
-        assert_eq!(IsolatedRegistrantState::default().fetched(at(4), None), None, "a registrar that rejects fetches");
+        assert_eq!(standby.on_bindings_fetched(at(4), Some(ending(200))), Some(at(14)));
+        assert_eq!(standby.on_bindings_fetched(at(14), Some(ending(201))), None);
+        standby.on_registered(ending(314));
+        assert_eq!(standby.on_bindings_fetched(at(200), Some(ending(314))), None, "our own Contact, rewritten");
+        assert_eq!(
+            IsolatedRegistrantState::default().on_bindings_fetched(at(4), None),
+            None,
+            "a registrar that rejects fetches"
+        );
     }
 
     #[test]
     fn a_renewed_binding_is_left_alone_until_it_ends() {
         let mut standby = IsolatedRegistrantState::default();
-        standby.fetched(at(4), Some(ending(303)));
-        assert_eq!(standby.fetched(at(14), Some(ending(312))), Some(at(44)));
-        assert_eq!(standby.fetched(at(44), None), Some(at(74)));
-        assert_eq!(standby.fetched(at(300), Some(ending(312))), Some(at(312)));
-        assert_eq!(standby.fetched(at(312), Some(CarrierRegistrarBindings::default())), None);
+        standby.on_bindings_fetched(at(4), Some(ending(303)));
+        assert_eq!(standby.on_bindings_fetched(at(14), Some(ending(312))), Some(at(44)));
+        assert_eq!(standby.on_bindings_fetched(at(44), None), Some(at(74)));
+        assert_eq!(standby.on_bindings_fetched(at(300), Some(ending(312))), Some(at(312)));
+        assert_eq!(standby.on_bindings_fetched(at(312), Some(CarrierRegistrarBindings::default())), None);
     }
 
     #[test]
     fn an_isolated_registrant_yields_to_its_successor() {
         let mut standby = IsolatedRegistrantState::default();
-        assert_eq!(standby.fetched(at(3), Some(CarrierRegistrarBindings { has_ours: true, others_end: None })), None);
-        assert_eq!(standby.fetched(at(200), Some(ending(492))), Some(at(230)));
+        assert_eq!(
+            standby.on_bindings_fetched(at(3), Some(CarrierRegistrarBindings { has_ours: true, others_end: None })),
+            None
+        );
+        assert_eq!(standby.on_bindings_fetched(at(200), Some(ending(492))), Some(at(230)));
     }
 
     #[test]

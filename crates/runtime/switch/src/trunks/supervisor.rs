@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The shortest interval between two checks for changed trunks. This bounds the delay until a change reaches the
 /// trunks' actors and the quota that they allocate to other nodes. Local calls see a change immediately
-/// ([`super::Trunks::current`]).
+/// ([`super::Trunks::current_runtime`]).
 const MIN_TRUNK_CHANGE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The interval without calls or changes.
@@ -51,11 +51,11 @@ impl Actor for TrunkSupervisor {
         trunks: Arc<Trunks>,
     ) -> Result<TrunkSupervisorState, ActorProcessingErr> {
         let ticks = supervise::AbortOnDropTask::spawn(
-            tick(Arc::clone(&trunks), trunks.tables.view_watch(), myself.clone()),
+            wake_periodically(Arc::clone(&trunks), trunks.tables.view_watch(), myself.clone()),
             drop,
         );
         let mut state = TrunkSupervisorState { trunks, _ticks: ticks, revision: None, running: FxHashMap::default() };
-        state.follow(&myself)?;
+        state.follow_tables(&myself)?;
 
         Ok(state)
     }
@@ -67,8 +67,8 @@ impl Actor for TrunkSupervisor {
         state: &mut TrunkSupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         state.trunks.share_quality();
-        state.trunks.share_routes();
-        state.follow(&myself)
+        state.trunks.share_route_health();
+        state.follow_tables(&myself)
     }
 
     async fn handle_supervisor_evt(
@@ -90,7 +90,7 @@ impl Actor for TrunkSupervisor {
 }
 
 /// Wakes the supervisor when the tables change, and regularly while there are calls.
-async fn tick(
+async fn wake_periodically(
     trunks: Arc<Trunks>,
     mut view: tokio::sync::watch::Receiver<()>,
     supervisor: ActorRef<TrunkSupervisorMessage>,
@@ -109,7 +109,7 @@ async fn tick(
 
 impl TrunkSupervisorState {
     /// Starts, updates and stops actors to match the tables.
-    fn follow(&mut self, myself: &ActorRef<TrunkSupervisorMessage>) -> Result<(), ActorProcessingErr> {
+    fn follow_tables(&mut self, myself: &ActorRef<TrunkSupervisorMessage>) -> Result<(), ActorProcessingErr> {
         let view = self.trunks.view();
         if self.revision == Some(view.revision) {
             return Ok(());
@@ -122,28 +122,28 @@ impl TrunkSupervisorState {
             }
             stays
         });
-        self.trunks.add_gates(view.trunks_and_pools().map(|trunk| &**trunk));
+        self.trunks.add_runtimes(view.trunks_and_pools().map(|trunk| &**trunk));
         for trunk in view.trunks_and_pools() {
             match self.running.get_mut(&trunk.name) {
                 Some((known, _)) if Arc::ptr_eq(known, trunk) => {}
                 Some((known, actor)) => {
                     *known = Arc::clone(trunk);
-                    self.trunks.current(trunk);
+                    self.trunks.current_runtime(trunk);
                     // An actor that has just failed is restarted with the new row.
                     let _ = actor.cast(TrunkActorMessage::Changed(Arc::clone(trunk)));
                 }
-                None => self.start(Arc::clone(trunk), myself)?,
+                None => self.start_trunk_actor(Arc::clone(trunk), myself)?,
             }
         }
         Ok(())
     }
 
-    fn start(
+    fn start_trunk_actor(
         &mut self,
         trunk: Arc<Trunk>,
         myself: &ActorRef<TrunkSupervisorMessage>,
     ) -> Result<(), ActorProcessingErr> {
-        self.trunks.current(&trunk);
+        self.trunks.current_runtime(&trunk);
         let arguments = (Arc::clone(&self.trunks), Arc::clone(&trunk));
         let (actor, _) = ActorRuntime::spawn_linked_instant(None, TrunkActor, arguments, myself.get_cell())?;
         self.running.insert(Arc::clone(&trunk.name), (trunk, actor));

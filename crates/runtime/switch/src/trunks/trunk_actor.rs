@@ -2,7 +2,7 @@
 
 use super::faults::TrunkFault;
 use super::probe::{self, CarrierRegisterSession};
-use super::registrant::registers;
+use super::registrant::registers_with_carrier;
 use super::service_route::CarrierRegistrationRoute;
 use super::standby::{self, IsolatedRegistrantState};
 use super::{TrunkRuntime, Trunks};
@@ -56,13 +56,13 @@ pub(super) struct TrunkActor;
 pub(super) struct TrunkActorState {
     trunks: Arc<Trunks>,
     trunk: Arc<Trunk>,
-    gate: Arc<TrunkRuntime>,
+    runtime: Arc<TrunkRuntime>,
     /// Whether this node is the one that registers with the carrier.
-    leads: bool,
+    is_registrant: bool,
     /// The sum of the members' incarnations, which changes when one returns from a partition.
     incarnations: u64,
     /// The number of dead members, any of which may only be partitioned.
-    absent: usize,
+    dead_member_count: usize,
     /// When `absent` last changed.
     absent_changed: Option<Instant>,
     /// Set while this node is isolated.
@@ -86,16 +86,16 @@ impl Actor for TrunkActor {
         myself: ActorRef<TrunkActorMessage>,
         (trunks, trunk): Self::Arguments,
     ) -> Result<TrunkActorState, ActorProcessingErr> {
-        let gate = trunks.gate(&trunk);
-        gate.mailbox.open(myself.clone());
+        let runtime = trunks.runtime_for(&trunk);
+        runtime.mailbox.open(myself.clone());
         let credentials = Box::new(CarrierRegisterSession::new(random::seed()));
         let mut state = TrunkActorState {
             trunks,
             trunk,
-            gate,
-            leads: false,
+            runtime,
+            is_registrant: false,
             incarnations: 0,
-            absent: 0,
+            dead_member_count: 0,
             absent_changed: None,
             standby: None,
             registration: None,
@@ -104,8 +104,8 @@ impl Actor for TrunkActor {
             connection: None,
             reconnects_at: Instant::ORIGIN,
         };
-        state.follow().await;
-        state.settle(&myself);
+        state.follow_cluster().await;
+        state.run_due_work(&myself);
         Ok(state)
     }
 
@@ -123,7 +123,7 @@ impl Actor for TrunkActor {
                     let row = trunk.egress.as_ref()?.register.clone()?;
                     Some((
                         row,
-                        hops::registrar(trunk),
+                        hops::registrar_as_gateway(trunk),
                         hops::registration_transport(trunk),
                         trunk.local_address.clone(),
                         trunk.egress.as_ref()?.rules.for_register(),
@@ -131,37 +131,39 @@ impl Actor for TrunkActor {
                 };
                 let moves = path(&state.trunk) != path(&trunk);
                 if moves {
-                    state.leave().await;
-                    state.gate.unanswered.store(0, Relaxed);
-                    if state.leads && state.gate.is_guided() {
-                        state.gate.guided(&state.trunks.cluster, CarrierRegistrationRoute::default());
+                    state.unregister_from_carrier().await;
+                    state.runtime.unanswered_registers.store(0, Relaxed);
+                    if state.is_registrant && state.runtime.has_registration_route() {
+                        state
+                            .runtime
+                            .store_registration_route(&state.trunks.cluster, CarrierRegistrationRoute::default());
                     }
                 }
                 state.trunk = trunk;
                 if moves {
-                    state.configure();
+                    state.configure_registration();
                 }
-                state.follow().await;
+                state.follow_cluster().await;
             }
             TrunkActorMessage::Follow => {
-                state.follow().await;
+                state.follow_cluster().await;
                 if state.is_registered(now) {
-                    state.gate.send_service_route(&state.trunks.cluster);
+                    state.runtime.send_service_route(&state.trunks.cluster);
                 }
             }
-            TrunkActorMessage::Quota(request) => state.gate.asked(request),
-            TrunkActorMessage::Pinged(gateway, shown) => state.pinged(now, &gateway, shown),
-            TrunkActorMessage::Registered(answer, trouble, credentials) => {
+            TrunkActorMessage::Quota(request) => state.runtime.handle_quota_request(request),
+            TrunkActorMessage::Pinged(gateway, shown) => state.on_ping_result(now, &gateway, shown),
+            TrunkActorMessage::Registered(answer, fault, credentials) => {
                 state.credentials = credentials;
-                state.answered(now, answer, trouble);
+                state.on_registrar_response(now, answer, fault);
                 if let registration::RegisterOutcome::Accepted { .. } = answer {
                     state.watch_connection(myself.clone());
-                    state.accepted(now);
+                    state.on_registration_accepted(now);
                 }
             }
             TrunkActorMessage::Fetched { expires, is_listed, credentials } => {
                 state.credentials = credentials;
-                state.fetched(now, expires, is_listed, &myself);
+                state.on_bindings_fetched(now, expires, is_listed, &myself);
             }
             TrunkActorMessage::RegisteredElsewhere => state.registered_elsewhere(now).await,
             TrunkActorMessage::Disconnected => {
@@ -172,7 +174,7 @@ impl Actor for TrunkActor {
                 }
             }
         }
-        state.settle(&myself);
+        state.run_due_work(&myself);
         Ok(())
     }
 
@@ -184,26 +186,31 @@ impl Actor for TrunkActor {
         if let Some((_, timer)) = state.timer.take() {
             timer.abort();
         }
-        state.leave().await;
+        state.unregister_from_carrier().await;
         Ok(())
     }
 }
 
 impl TrunkActorState {
     /// Starts, changes or ends our registration with the carrier according to the trunk's configuration.
-    fn configure(&mut self) {
-        let row = self.trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()).filter(|_| self.leads);
+    fn configure_registration(&mut self) {
+        let row = if self.is_registrant {
+            self.trunk.egress.as_ref().and_then(|egress| egress.register.as_ref())
+        } else {
+            None
+        };
         self.registration = row.map(|row| Registration::new(row.expires, supervise::now().mono, random::seed()));
         self.connection = None;
-        *self.gate.registered.lock() = None;
-        self.gate.troubles.lock().registration = None;
+        *self.runtime.registered.lock() = None;
+        self.runtime.faults.lock().registration = None;
     }
 
     /// Registers again when the connection closes, because the carrier may send its calls only over that connection
     /// (RFC 5626 §4.5).
     fn watch_connection(&mut self, myself: ActorRef<TrunkActorMessage>) {
         let Some(flow) = self.credentials.flow.filter(|flow| flow.transport.is_reliable()) else { return };
-        let (closed, earliest) = (self.trunks.prober.clients.outlet.transports.closed(&flow), self.reconnects_at);
+        let closed = self.trunks.prober.clients.sip_sender.transports.closed(&flow);
+        let earliest = self.reconnects_at;
         let waiting = async move {
             closed.await;
             tokio::time::sleep(earliest.since(supervise::now().mono)).await;
@@ -214,53 +221,61 @@ impl TrunkActorState {
     }
 
     /// Handles a registrar's response or timeout. Each failure reason is logged once.
-    fn answered(&mut self, now: Instant, answer: registration::RegisterOutcome, trouble: TrunkFault) {
+    fn on_registrar_response(&mut self, now: Instant, answer: registration::RegisterOutcome, fault: TrunkFault) {
         let Some(registration) = &mut self.registration else { return };
         let failures = registration.failures();
         registration.handle_answer(now, answer);
         let now_wrong = match registration.failures() {
             0 => None,
-            more if more > failures => Some(trouble),
+            more if more > failures => Some(fault),
             // The registration is still in progress.
             _ => return,
         };
         // A rejection would be the same on every node, and repeating it there could get the account locked.
         if answer == registration::RegisterOutcome::Silence {
-            self.gate.unanswered.fetch_add(1, Relaxed);
+            self.runtime.unanswered_registers.fetch_add(1, Relaxed);
         } else {
-            self.gate.unanswered.store(0, Relaxed);
+            self.runtime.unanswered_registers.store(0, Relaxed);
         }
-        let before = std::mem::replace(&mut self.gate.troubles.lock().registration, now_wrong);
-        if let Some(why) = now_wrong.filter(|_| before != now_wrong) {
+        let before = std::mem::replace(&mut self.runtime.faults.lock().registration, now_wrong);
+        if let Some(why) = now_wrong
+            && before != now_wrong
+        {
             tracing::warn!(trunk = %self.trunk.name, "{}", why.of_registration());
         }
     }
 
-    fn accepted(&mut self, now: Instant) {
+    fn on_registration_accepted(&mut self, now: Instant) {
         if !self.is_registered(now) {
             return;
         }
         // After a turn of another node, the state machine may never have seen the binding end.
-        self.gate.registered.lock().get_or_insert(now);
+        self.runtime.registered.lock().get_or_insert(now);
         if let Some(standby) = &mut self.standby {
-            standby.registered(self.credentials.listing);
+            standby.on_registered(self.credentials.bindings);
         } else if let Some((registration, changed)) = self.registration.as_mut().zip(self.absent_changed) {
             registration.refresh(standby::next_renewal(changed, now));
         }
     }
 
     /// Sends the REGISTER that waited for a fetch, or postpones it in favour of another node's binding.
-    fn fetched(&mut self, now: Instant, expires: u32, is_listed: bool, myself: &ActorRef<TrunkActorMessage>) {
-        if !self.leads {
-            return self.configure();
+    fn on_bindings_fetched(
+        &mut self,
+        now: Instant,
+        expires: u32,
+        is_listed: bool,
+        myself: &ActorRef<TrunkActorMessage>,
+    ) {
+        if !self.is_registrant {
+            return self.configure_registration();
         }
-        let listing = is_listed.then_some(self.credentials.listing);
-        let Some(next) = self.standby.as_mut().and_then(|standby| standby.fetched(now, listing)) else {
-            return self.register(expires, false, myself);
+        let listing = is_listed.then_some(self.credentials.bindings);
+        let Some(next) = self.standby.as_mut().and_then(|standby| standby.on_bindings_fetched(now, listing)) else {
+            return self.start_register(expires, false, myself);
         };
         self.registration = Some(Registration::new(expires, next, random::seed()));
         if listing.is_some_and(|listing| !listing.has_ours) {
-            *self.gate.registered.lock() = None;
+            *self.runtime.registered.lock() = None;
         }
     }
 
@@ -268,12 +283,13 @@ impl TrunkActorState {
     /// binding without waiting for the returning node to withdraw one.
     fn follow_partition(&mut self, now: Instant) {
         let cluster = &self.trunks.cluster;
-        let absent = cluster.replicated().members().values().filter(|it| !it.witness && cluster.is_dead(it.id)).count();
-        let is_alone = cluster.lease(now) == LeaseState::Alone;
-        if (absent, is_alone) == (self.absent, self.standby.is_some()) {
+        let absent =
+            cluster.replicated_state().members().values().filter(|it| !it.witness && cluster.is_dead(it.id)).count();
+        let is_alone = cluster.lease_state(now) == LeaseState::Alone;
+        if (absent, is_alone) == (self.dead_member_count, self.standby.is_some()) {
             return;
         }
-        if std::mem::replace(&mut self.absent, absent) != absent {
+        if std::mem::replace(&mut self.dead_member_count, absent) != absent {
             self.absent_changed = Some(now);
         }
         self.standby = is_alone.then(|| self.standby.take().unwrap_or_default());
@@ -283,41 +299,42 @@ impl TrunkActorState {
     }
 
     /// Starts or stops allocating the trunk's quota and registering with the carrier, as the cluster's state requires.
-    async fn follow(&mut self) {
+    async fn follow_cluster(&mut self) {
         // Use the limits from the tables, which may be newer than this actor's row.
         let row = self.trunks.view().limited(&self.trunk.name).map(Arc::clone);
-        self.gate.lead(row.as_ref().unwrap_or(&self.trunk), &self.trunks);
-        let (now, cluster) = (supervise::now().mono, &self.trunks.cluster);
-        let leads = registers(&self.trunk) && self.gate.should_register(cluster, self.leads);
-        let incarnations = cluster.replicated().members().values().map(|member| member.incarnation).sum();
+        self.runtime.follow_coordinator_role(row.as_ref().unwrap_or(&self.trunk), &self.trunks);
+        let now = supervise::now().mono;
+        let cluster = &self.trunks.cluster;
+        let leads = registers_with_carrier(&self.trunk) && self.runtime.should_register(cluster, self.is_registrant);
+        let incarnations = cluster.replicated_state().members().values().map(|member| member.incarnation).sum();
         if std::mem::replace(&mut self.incarnations, incarnations) != incarnations {
-            self.reassert(now);
+            self.register_again_soon(now);
         }
-        if registers(&self.trunk) {
+        if registers_with_carrier(&self.trunk) {
             self.follow_partition(now);
         }
-        self.lead(leads).await;
+        self.set_registrant_role(leads).await;
     }
 
-    async fn lead(&mut self, leads: bool) {
-        if std::mem::replace(&mut self.leads, leads) == leads {
+    async fn set_registrant_role(&mut self, leads: bool) {
+        if std::mem::replace(&mut self.is_registrant, leads) == leads {
             return;
         }
         if !leads {
-            self.leave().await;
+            self.unregister_from_carrier().await;
         }
         // While the nodes take turns at a failing registrar, each keeps its backoff.
         if self.registration.as_ref().is_none_or(|it| it.failures() == 0) {
-            self.configure();
+            self.configure_registration();
         }
     }
 
     fn is_registered(&self, now: Instant) -> bool {
-        self.leads && self.registration.as_ref().is_some_and(|it| it.failures() == 0 && it.is_registered(now))
+        self.is_registrant && self.registration.as_ref().is_some_and(|it| it.failures() == 0 && it.is_registered(now))
     }
 
     /// Registers again soon, because another node may have displaced our binding.
-    fn reassert(&mut self, now: Instant) {
+    fn register_again_soon(&mut self, now: Instant) {
         if let Some(registration) = &mut self.registration {
             registration.refresh(now + OTHER_NODE_UNREGISTER_GRACE);
         }
@@ -325,14 +342,14 @@ impl TrunkActorState {
 
     async fn registered_elsewhere(&mut self, now: Instant) {
         // A small penalty remains, so that the registration stays where it works.
-        self.gate.unanswered.fetch_min(1, Relaxed);
-        self.lead(self.leads && self.gate.should_register(&self.trunks.cluster, false)).await;
-        if self.leads { self.reassert(now) } else { self.configure() }
+        self.runtime.unanswered_registers.fetch_min(1, Relaxed);
+        self.set_registrant_role(self.is_registrant && self.runtime.should_register(&self.trunks.cluster, false)).await;
+        if self.is_registrant { self.register_again_soon(now) } else { self.configure_registration() }
     }
 
-    fn pinged(&mut self, now: Instant, row: &schema::Gateway, (outcome, trouble): probe::GatewayPingResult) {
-        self.gate.troubles.lock().note(&row.address, trouble);
-        let mut gateways = self.gate.gateways.lock();
+    fn on_ping_result(&mut self, now: Instant, row: &schema::Gateway, (outcome, fault): probe::GatewayPingResult) {
+        self.runtime.faults.lock().record_gateway_fault(&row.address, fault);
+        let mut gateways = self.runtime.gateways.lock();
         let is_pinged = |known: &schema::Gateway| known.address == row.address && known.transport == row.transport;
         let index = gateways.gateways().iter().position(|gateway| is_pinged(gateway.row()));
         if let Some(machine) = index.and_then(|index| gateways.gateway_mut(index)) {
@@ -341,13 +358,13 @@ impl TrunkActorState {
     }
 
     /// Performs due work and sets the timer for the next deadline.
-    fn settle(&mut self, myself: &ActorRef<TrunkActorMessage>) {
+    fn run_due_work(&mut self, myself: &ActorRef<TrunkActorMessage>) {
         let now = supervise::now().mono;
         let next = [
-            self.settle_gateways(now, myself),
-            self.settle_registration(now, myself),
-            self.gate.tick_leader(&self.trunks),
-            self.gate.tick(&self.trunks),
+            self.run_gateway_pings(now, myself),
+            self.run_registration(now, myself),
+            self.runtime.run_coordinator_timers(&self.trunks),
+            self.runtime.run_quota_timers(&self.trunks),
         ];
         let Some(deadline) = next.into_iter().flatten().min() else { return };
         if self.timer.as_ref().is_some_and(|(armed, timer)| *armed <= deadline && !timer.is_finished()) {
@@ -356,7 +373,8 @@ impl TrunkActorState {
         if let Some((_, timer)) = self.timer.take() {
             timer.abort();
         }
-        let (pause, myself) = (deadline.since(now) + Duration::from_millis(1), myself.clone());
+        let pause = deadline.since(now) + Duration::from_millis(1);
+        let myself = myself.clone();
         let timer = supervise::spawn(async move {
             tokio::time::sleep(pause).await;
             let _ = myself.cast(TrunkActorMessage::Look);
@@ -364,17 +382,19 @@ impl TrunkActorState {
         self.timer = Some((deadline, timer));
     }
 
-    fn settle_gateways(&self, now: Instant, myself: &ActorRef<TrunkActorMessage>) -> Option<Instant> {
-        let mut gateways = self.gate.gateways.lock();
+    fn run_gateway_pings(&self, now: Instant, myself: &ActorRef<TrunkActorMessage>) -> Option<Instant> {
+        let mut gateways = self.runtime.gateways.lock();
         gateways.handle_timeout(now);
         while let Some((index, effect)) = gateways.poll_effect() {
             let Some(gateway) = gateways.gateways().get(index) else { continue };
             match effect {
                 gateway::Effect::Ping => {
-                    let (prober, row, myself) = (self.trunks.prober.clone(), gateway.row().clone(), myself.clone());
+                    let prober = self.trunks.prober.clone();
+                    let row = gateway.row().clone();
+                    let myself = myself.clone();
                     let trunk = Arc::clone(&self.trunk);
                     supervise::spawn(async move {
-                        let shown = prober.ping(Some(&trunk), &row).await;
+                        let shown = prober.ping_gateway(Some(&trunk), &row).await;
                         let _ = myself.cast(TrunkActorMessage::Pinged(row, shown));
                     });
                 }
@@ -387,23 +407,28 @@ impl TrunkActorState {
     fn log_health(&self, gateway: &Arc<str>, health: Health) {
         match health {
             Health::Down => {
-                let why = self.gate.troubles.lock().of(gateway).unwrap_or(TrunkFault::Silent);
+                let why = self.runtime.faults.lock().gateway_fault(gateway).unwrap_or(TrunkFault::Silent);
                 tracing::warn!(trunk = %self.trunk.name, %gateway, "gateway is down: {why}");
             }
             Health::Up | Health::Unknown => tracing::info!(trunk = %self.trunk.name, %gateway, "gateway is up"),
         }
     }
 
-    fn settle_registration(&mut self, now: Instant, myself: &ActorRef<TrunkActorMessage>) -> Option<Instant> {
-        self.registration.as_mut().filter(|_| self.leads)?.handle_timeout(now);
+    fn run_registration(&mut self, now: Instant, myself: &ActorRef<TrunkActorMessage>) -> Option<Instant> {
+        if !self.is_registrant {
+            return None;
+        }
+        self.registration.as_mut()?.handle_timeout(now);
         while let Some(effect) = self.registration.as_mut()?.poll_effect() {
             match effect {
                 registration::Effect::Register { expires, challenged: false } if self.standby.is_some() => {
-                    self.fetch(expires, myself);
+                    self.start_fetching_bindings(expires, myself);
                 }
-                registration::Effect::Register { expires, challenged } => self.register(expires, challenged, myself),
+                registration::Effect::Register { expires, challenged } => {
+                    self.start_register(expires, challenged, myself)
+                }
                 registration::Effect::Changed { registered } => {
-                    *self.gate.registered.lock() = registered.then_some(now);
+                    *self.runtime.registered.lock() = registered.then_some(now);
                     tracing::info!(trunk = %self.trunk.name, registered, "trunk: registration with the carrier changed state");
                 }
             }
@@ -411,38 +436,49 @@ impl TrunkActorState {
         self.registration.as_ref()?.poll_timeout()
     }
 
-    fn fetch(&self, expires: u32, myself: &ActorRef<TrunkActorMessage>) {
-        let (prober, trunk, myself) = (self.trunks.prober.clone(), Arc::clone(&self.trunk), myself.clone());
+    fn start_fetching_bindings(&self, expires: u32, myself: &ActorRef<TrunkActorMessage>) {
+        let prober = self.trunks.prober.clone();
+        let trunk = Arc::clone(&self.trunk);
+        let myself = myself.clone();
         let mut credentials = self.credentials.clone();
         supervise::spawn(async move {
-            let is_listed = prober.fetch(&trunk, &mut credentials).await;
+            let is_listed = prober.fetch_bindings(&trunk, &mut credentials).await;
             let _ = myself.cast(TrunkActorMessage::Fetched { expires, is_listed, credentials });
         });
     }
 
-    fn register(&self, expires: u32, challenged: bool, myself: &ActorRef<TrunkActorMessage>) {
-        let (trunks, trunk, myself) = (Arc::clone(&self.trunks), Arc::clone(&self.trunk), myself.clone());
-        let (gate, mut credentials) = (Arc::clone(&self.gate), self.credentials.clone());
-        credentials.replaces = gate.replaced_contact(&trunks.cluster).filter(|_| !challenged);
+    fn start_register(&self, expires: u32, challenged: bool, myself: &ActorRef<TrunkActorMessage>) {
+        let trunks = Arc::clone(&self.trunks);
+        let trunk = Arc::clone(&self.trunk);
+        let myself = myself.clone();
+        let runtime = Arc::clone(&self.runtime);
+        let mut credentials = self.credentials.clone();
+        credentials.replaces = if challenged { None } else { runtime.replaced_contact(&trunks.cluster) };
         supervise::spawn(async move {
-            let (answer, trouble) = trunks.prober.register(&trunk, &mut credentials, expires).await;
+            let (answer, fault) = trunks.prober.register_with_carrier(&trunk, &mut credentials, expires).await;
             if let registration::RegisterOutcome::Accepted { .. } = answer {
                 // Do this before notifying the actor, since the next call may already be arriving.
-                gate.guided(&trunks.cluster, credentials.binding(trunks.cluster.me()));
+                runtime.store_registration_route(
+                    &trunks.cluster,
+                    credentials.registration_route(trunks.cluster.own_node_id()),
+                );
             }
-            let _ = myself.cast(TrunkActorMessage::Registered(answer, trouble, credentials));
+            let _ = myself.cast(TrunkActorMessage::Registered(answer, fault, credentials));
         });
     }
 
     /// Unregisters on a best-effort basis, retrying only once for an expired nonce.
-    async fn leave(&mut self) {
-        if self.gate.registered.lock().take().is_none() {
+    async fn unregister_from_carrier(&mut self) {
+        if self.runtime.registered.lock().take().is_none() {
             return;
         }
-        let (prober, trunk, credentials) = (&self.trunks.prober, &self.trunk, &mut self.credentials);
+        let prober = &self.trunks.prober;
+        let trunk = &self.trunk;
+        let credentials = &mut self.credentials;
         let teardown = async {
-            if prober.register(trunk, credentials, 0).await.0 == registration::RegisterOutcome::Challenged {
-                prober.register(trunk, credentials, 0).await;
+            if prober.register_with_carrier(trunk, credentials, 0).await.0 == registration::RegisterOutcome::Challenged
+            {
+                prober.register_with_carrier(trunk, credentials, 0).await;
             }
         };
         let _ = tokio::time::timeout(CARRIER_UNREGISTER_TIMEOUT, teardown).await;

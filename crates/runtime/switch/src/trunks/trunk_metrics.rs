@@ -32,7 +32,7 @@ impl Histogram {
         Self { bounds, counts: [0; 14], count: 0, sum: 0.0 }
     }
 
-    fn record(&mut self, value: f64) {
+    fn record_value(&mut self, value: f64) {
         if let Some(count) = self.counts.get_mut(self.bounds.partition_point(|bound| *bound < value)) {
             *count += 1;
         }
@@ -107,7 +107,7 @@ impl TrunkMetrics {
         self.0.each_ref().map(|traffic| traffic.lock().clone())
     }
 
-    pub(crate) fn count(&self, event: &MetricEvent) {
+    pub(crate) fn count_event(&self, event: &MetricEvent) {
         let of = |direction: &TrunkDirection| self.0[usize::from(*direction == TrunkDirection::Egress)].lock();
         match event {
             MetricEvent::Attempt { direction, .. } => of(direction).attempts += 1,
@@ -117,9 +117,9 @@ impl TrunkMetrics {
                 traffic.active += 1;
             }
             MetricEvent::Carried { direction, here, .. } => of(direction).active += if *here { 1 } else { -1 },
-            MetricEvent::Rang { delay, .. } => of(&TrunkDirection::Egress).pdd.record(delay.as_secs_f64()),
+            MetricEvent::Rang { delay, .. } => of(&TrunkDirection::Egress).pdd.record_value(delay.as_secs_f64()),
             MetricEvent::Failed { direction, code, .. } => *of(direction).failures.entry(*code).or_default() += 1,
-            MetricEvent::Heard { direction, mos, .. } => of(direction).mos.record(f64::from(*mos)),
+            MetricEvent::Heard { direction, mos, .. } => of(direction).mos.record_value(f64::from(*mos)),
             MetricEvent::Unheard { direction, both: true, .. } => of(direction).silent += 1,
             MetricEvent::Unheard { direction, both: false, .. } => of(direction).one_way += 1,
             MetricEvent::NotMoved { direction, outcome, .. } => {
@@ -128,7 +128,7 @@ impl TrunkMetrics {
             MetricEvent::Ended { direction, duration, .. } => {
                 let mut traffic = of(direction);
                 traffic.active -= 1;
-                traffic.duration.record(duration.as_secs_f64());
+                traffic.duration.record_value(duration.as_secs_f64());
             }
             MetricEvent::AudioFault { .. }
             | MetricEvent::MediaRestarted
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn buckets_are_cumulative_and_include_their_bound() {
         let mut histogram = Histogram::new(&CALL_DURATION_BUCKETS_SECONDS);
-        [0.5, 1.0, 1.5, 20_000.0].into_iter().for_each(|value| histogram.record(value));
+        [0.5, 1.0, 1.5, 20_000.0].into_iter().for_each(|value| histogram.record_value(value));
         let counts: Vec<u64> = histogram.buckets().map(|(_, count)| count).collect();
         assert_eq!((counts[0], counts[1], counts[13], histogram.count), (2, 3, 3, 4));
     }

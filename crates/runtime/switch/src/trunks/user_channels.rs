@@ -14,7 +14,7 @@ pub(super) struct UserChannels(Mutex<FxHashMap<Name, u32>>);
 
 impl UserChannels {
     /// Acquires a channel of a SIP user, if one is free.
-    pub(super) fn acquire(&self, user: &User) -> bool {
+    pub(super) fn acquire_channel(&self, user: &User) -> bool {
         let mut lines = self.0.lock();
         let used = lines.entry(Arc::clone(&user.name)).or_default();
         let is_free = *used < user.channels || user.channels == 0;
@@ -22,8 +22,8 @@ impl UserChannels {
         is_free
     }
 
-    /// Releases a channel if `name` is a SIP user's key from [`noted`].
-    pub(super) fn release(&self, name: &str) {
+    /// Releases a channel if `name` is a SIP user's key from [`channel_key`].
+    pub(super) fn release_channel(&self, name: &str) {
         let Some(line) = name.strip_prefix(USER_CHANNEL_KEY_PREFIX) else { return };
         let mut lines = self.0.lock();
         if let Some(used) = lines.get_mut(line) {
@@ -36,7 +36,7 @@ impl UserChannels {
 }
 
 /// The key under which a SIP user's channel is recorded.
-pub(crate) fn noted(user: &User) -> Arc<str> {
+pub(crate) fn channel_key(user: &User) -> Arc<str> {
     [USER_CHANNEL_KEY_PREFIX, &user.name].concat().into()
 }
 
@@ -57,20 +57,22 @@ mod tests {
 
     #[test]
     fn user_is_limited_to_its_channels() {
-        let (lines, alice) = (UserChannels::default(), line(2));
-        assert_eq!((0..5).filter(|_| lines.acquire(&alice)).count(), 2);
-        lines.release("alice");
-        assert!(!lines.acquire(&alice), "a trunk of that name is another");
-        lines.release(&noted(&alice));
-        assert!(lines.acquire(&alice));
-        assert!((0..100).all(|_| lines.acquire(&line(0))), "0 is no limit");
+        let lines = UserChannels::default();
+        let alice = line(2);
+        assert_eq!((0..5).filter(|_| lines.acquire_channel(&alice)).count(), 2);
+        lines.release_channel("alice");
+        assert!(!lines.acquire_channel(&alice), "a trunk of that name is another");
+        lines.release_channel(&channel_key(&alice));
+        assert!(lines.acquire_channel(&alice));
+        assert!((0..100).all(|_| lines.acquire_channel(&line(0))), "0 is no limit");
     }
 
     #[test]
     fn idle_users_have_no_entry() {
-        let (lines, alice) = (UserChannels::default(), line(2));
-        assert!(lines.acquire(&alice));
-        lines.release(&noted(&alice));
+        let lines = UserChannels::default();
+        let alice = line(2);
+        assert!(lines.acquire_channel(&alice));
+        lines.release_channel(&channel_key(&alice));
         assert!(lines.0.lock().is_empty());
     }
 }

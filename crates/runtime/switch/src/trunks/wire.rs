@@ -59,8 +59,8 @@ pub(super) enum TrunkMeshMessage {
 
 impl TrunkMeshMessage {
     /// Sends the message at most once.
-    pub(super) fn send(self, cluster: &Cluster, to: NodeId) {
-        cluster.cast(to, MessageKind::Trunk, self);
+    pub(super) fn send_to(self, cluster: &Cluster, to: NodeId) {
+        cluster.send_to_node(to, MessageKind::Trunk, self);
     }
 }
 
@@ -68,7 +68,10 @@ impl WireFormat for TrunkMeshMessage {
     type Protobuf = TrunkMessage;
 
     fn has_legacy_form(&self) -> bool {
-        !matches!(self, Self::Routes(_))
+        match self {
+            Self::Request { .. } | Self::Reply { .. } | Self::ServiceRoute { .. } | Self::Quality { .. } => true,
+            Self::Routes(_) => false,
+        }
     }
 
     fn into_protobuf(self) -> TrunkMessage {
@@ -80,7 +83,8 @@ impl WireFormat for TrunkMeshMessage {
                 TrunkMessage { version, ..message(&trunk, Content::Reply(reply.into_wire())) }
             }
             Self::ServiceRoute { trunk, way, server, source, contact } => {
-                let (route, contact) = (way.map(String::from), contact.as_deref().map(String::from));
+                let route = way.map(String::from);
+                let contact = contact.as_deref().map(String::from);
                 let (node, listener) = source.map_or((0, None), |(node, listener)| (node, Some(listener.to_string())));
                 let server = server.map(|server| server.to_string());
                 message(&trunk, Content::ServiceRoute(ServiceRoute { route, server, node, listener, contact }))

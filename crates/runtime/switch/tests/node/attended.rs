@@ -48,7 +48,8 @@ impl Phones {
 #[tokio::test]
 async fn a_party_of_two_calls_joins_them() {
     let bench = TestNode::start(67, 41_700, Vec::new(), "").await;
-    let (mut sockets, mut tables) = (Vec::new(), String::from("[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n"));
+    let mut sockets = Vec::new();
+    let mut tables = String::from("[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n");
     for (last, name) in (201..).zip(["one", "two", "three", "four"]) {
         let socket = UdpSocket::bind((Ipv4Addr::new(127, 0, 71, last), 0)).await.expect("a port");
         let at = socket.local_addr().expect("bound");

@@ -11,7 +11,8 @@ const SHORT_WAIT: Duration = Duration::from_millis(300);
 #[tokio::test]
 async fn password_guesser_is_throttled_then_ignored_without_affecting_others() {
     let bench = TestNode::start(71, 41_720, Vec::new(), TABLES).await;
-    let (guesser, phone) = (Peer::bind(71).await, Peer::bind(72).await);
+    let guesser = Peer::bind(71).await;
+    let phone = Peer::bind(72).await;
     let uri = format!("sip:{}", bench.address);
     guesser.send(&guesser.request_to(Method::Register, &uri, "alice").finish(), bench.address).await;
     let mut challenge = Challenge::choose(&guesser.expect().await.0).expect("a challenge");

@@ -120,7 +120,9 @@ async fn pick_up(
 #[tokio::test]
 async fn blf_follows_the_watched_user_until_the_call_is_picked_up() {
     let bench = TestNode::start(101, 41_800, Vec::new(), TABLES).await;
-    let (alice, bob, caller) = (Peer::bind(101).await, Peer::bind(102).await, Peer::bind(103).await);
+    let alice = Peer::bind(101).await;
+    let bob = Peer::bind(102).await;
+    let caller = Peer::bind(103).await;
     let expires = (Name::Expires, "300".to_owned());
     assert_eq!(register(&alice, &bench, "alice", "s3cret", &[contact(&alice, ""), expires]).await.code(), Some(200));
 

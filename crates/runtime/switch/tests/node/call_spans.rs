@@ -61,8 +61,11 @@ impl Lines {
 // Use one thread, because this test's subscriber is installed only there.
 #[tokio::test]
 async fn log_line_names_its_call_and_the_span_ends_with_the_call() {
-    let (spans, text, json) = (Spans::default(), Lines::default(), Lines::default());
-    let (to_text, to_json) = (text.clone(), json.clone());
+    let spans = Spans::default();
+    let text = Lines::default();
+    let json = Lines::default();
+    let to_text = text.clone();
+    let to_json = json.clone();
     let layer = fmt::layer().with_ansi(false).with_writer(move || to_text.clone());
     let _heard = tracing::subscriber::set_default(
         tracing_subscriber::registry()
@@ -71,7 +74,8 @@ async fn log_line_names_its_call_and_the_span_ends_with_the_call() {
             .with(layer)
             .with(fmt::layer().json().with_writer(move || to_json.clone())),
     );
-    let (caller, callee) = (Peer::bind(61).await, Peer::bind(62).await);
+    let caller = Peer::bind(61).await;
+    let callee = Peer::bind(62).await;
     let bench = TestNode::start(61, 41_500, Vec::new(), &tables(&caller, callee.address)).await;
     let directory = &bench.node.parts().calls.directory;
     // There is media for four calls.
@@ -84,10 +88,8 @@ async fn log_line_names_its_call_and_the_span_ends_with_the_call() {
     caller.send(&invite(&caller, bench.address), bench.address).await;
     until("a call has no media", || !text.with("media: failed to allocate ports for a call").is_empty()).await;
     assert_eq!(spans.count()[0], 5, "one a call, however many turns it has taken");
-    let (line, structured) = (
-        text.with("media: failed to allocate ports for a call").concat(),
-        json.with("media: failed to allocate ports for a call").concat(),
-    );
+    let line = text.with("media: failed to allocate ports for a call").concat();
+    let structured = json.with("media: failed to allocate ports for a call").concat();
     let id = line.split("call=").nth(1).and_then(|rest| rest.split('}').next()).unwrap_or_else(|| panic!("{line}"));
     assert!(line.contains(&format!("call{{call={id}}}: ")) && !former.iter().any(|other| other == id), "{line}");
     assert!(structured.contains(&format!("\"span\":{{\"call\":\"{id}\",\"name\":\"call\"}}")), "{structured}");

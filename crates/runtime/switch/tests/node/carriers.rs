@@ -192,7 +192,8 @@ async fn rejected_register_leaves_the_trunk_unregistered_and_backs_off() {
 
 #[tokio::test]
 async fn calls_follow_the_service_route() {
-    let (registrar, caller) = (Registrar::bind(73).await, Peer::bind(74).await);
+    let registrar = Registrar::bind(73).await;
+    let caller = Peer::bind(74).await;
     let address = registrar.peer.address;
     let tables = format!(
         "{}[[trunk]]\nname = \"pbx\"\naccount = \"acme\"\n[trunk.ingress]\nfrom = [\"{}\"]\nplan = \"all\"\n\

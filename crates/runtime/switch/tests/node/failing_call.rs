@@ -90,7 +90,8 @@ fn finals(bench: &TestNode) -> Vec<RowByColumnName> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_answered_call_that_panics_is_cleared_and_recorded() {
-    let (caller, callee) = (Peer::bind(41).await, Peer::bind(42).await);
+    let caller = Peer::bind(41).await;
+    let callee = Peer::bind(42).await;
     let bench = TestNode::start(41, 41_000, Vec::new(), &tables(&caller, callee.address)).await;
     talk(&bench, &caller, &callee).await;
     // It is not kept twice: what is needed is written down when its next turn begins.
@@ -116,7 +117,8 @@ async fn an_answered_call_that_panics_is_cleared_and_recorded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ringing_call_that_panics_is_refused_and_gives_everything_back() {
-    let (caller, callee) = (Peer::bind(43).await, Peer::bind(44).await);
+    let caller = Peer::bind(43).await;
+    let callee = Peer::bind(44).await;
     let bench = TestNode::start(43, 41_100, Vec::new(), &tables(&caller, callee.address)).await;
     ring(&bench, &caller, &callee).await;
     fail_the_call(&bench).await;
@@ -126,7 +128,8 @@ async fn a_ringing_call_that_panics_is_refused_and_gives_everything_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn panic_on_the_receiving_thread_ends_a_call_like_one_in_its_actor() {
-    let (caller, callee) = (Peer::bind(47).await, Peer::bind(48).await);
+    let caller = Peer::bind(47).await;
+    let callee = Peer::bind(48).await;
     let bench = TestNode::start(47, 41_300, Vec::new(), &tables(&caller, callee.address)).await;
     ring(&bench, &caller, &callee).await;
     fail_where_it_is_read(&bench).await;
@@ -136,7 +139,8 @@ async fn panic_on_the_receiving_thread_ends_a_call_like_one_in_its_actor() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn panicked_call_that_another_node_has_is_dropped_silently() {
-    let (caller, callee) = (Peer::bind(51).await, Peer::bind(52).await);
+    let caller = Peer::bind(51).await;
+    let callee = Peer::bind(52).await;
     let bench = TestNode::start(51, 41_420, Vec::new(), &tables(&caller, callee.address)).await;
     ring(&bench, &caller, &callee).await;
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
@@ -158,7 +162,8 @@ async fn panicked_call_that_another_node_has_is_dropped_silently() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_panics_after_its_handover_leaves_the_cdr_to_its_new_node() {
-    let (caller, callee) = (Peer::bind(53).await, Peer::bind(54).await);
+    let caller = Peer::bind(53).await;
+    let callee = Peer::bind(54).await;
     let bench = TestNode::start(53, 41_440, Vec::new(), &tables(&caller, callee.address)).await;
     talk(&bench, &caller, &callee).await;
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");

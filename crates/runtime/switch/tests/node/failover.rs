@@ -43,7 +43,9 @@ const SDP: &str =
 
 #[tokio::test]
 async fn a_call_goes_to_the_next_server_when_the_first_refuses() {
-    let (caller, first, second) = (Peer::bind(30).await, Peer::bind(31).await, Peer::bind(32).await);
+    let caller = Peer::bind(30).await;
+    let first = Peer::bind(31).await;
+    let second = Peer::bind(32).await;
     let names = name_server::serve(&[first.address, second.address]).await;
     let bench = TestNode::start(30, 41_200, vec![names], &tables(&caller, "")).await;
     let invite = caller
@@ -98,7 +100,9 @@ async fn a_name_that_does_not_exist_is_no_route_and_holds_no_channel() {
 
 #[tokio::test]
 async fn registration_fails_over_to_the_next_server_and_calls_follow_it() {
-    let (caller, first, second) = (Peer::bind(34).await, Peer::bind(35).await, Peer::bind(36).await);
+    let caller = Peer::bind(34).await;
+    let first = Peer::bind(35).await;
+    let second = Peer::bind(36).await;
     let names = name_server::serve(&[first.address, second.address]).await;
     let row = format!("register = {{ registrar = \"{}\", username = \"u\", password = \"p\" }}", name_server::DOMAIN);
     let bench = TestNode::start(32, 41_240, vec![names], &tables(&caller, &row)).await;

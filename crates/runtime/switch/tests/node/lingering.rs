@@ -18,7 +18,8 @@ fn within(caller: &Peer, answered: &Message, method: Method, number: u32) -> Mes
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retransmission_after_the_end_is_answered_without_an_actor() {
-    let (caller, callee) = (Peer::bind(45).await, Peer::bind(46).await);
+    let caller = Peer::bind(45).await;
+    let callee = Peer::bind(46).await;
     let bench = TestNode::start(45, 41_200, Vec::new(), &tables(&caller, callee.address)).await;
     let directory = &bench.node.parts().calls.directory;
     let initial = invite(&caller, bench.address);
@@ -56,7 +57,8 @@ async fn retransmission_after_the_end_is_answered_without_an_actor() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_panics_after_its_end_is_forgotten() {
-    let (caller, callee) = (Peer::bind(49).await, Peer::bind(50).await);
+    let caller = Peer::bind(49).await;
+    let callee = Peer::bind(50).await;
     let bench = TestNode::start(49, 41_400, Vec::new(), &tables(&caller, callee.address)).await;
     let parts = bench.node.parts();
     let directory = &parts.calls.directory;

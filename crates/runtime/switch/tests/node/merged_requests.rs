@@ -22,7 +22,8 @@ async fn acknowledge(caller: &Peer, refused: &Message, to: SocketAddr) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invite_that_arrives_by_two_paths_is_one_call() {
-    let (caller, callee) = (Peer::bind(65).await, Peer::bind(66).await);
+    let caller = Peer::bind(65).await;
+    let callee = Peer::bind(66).await;
     let bench = TestNode::start(65, 41_600, Vec::new(), &tables(&caller, callee.address)).await;
     let directory = &bench.node.parts().calls.directory;
     let first = invite(&caller, bench.address);

@@ -13,7 +13,9 @@ fn used(bench: &TestNode) -> Vec<(String, u32)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_takes_one_channel_of_its_account_and_the_next_is_refused() {
-    let (caller, other, callee) = (Peer::bind(81).await, Peer::bind(81).await, Peer::bind(82).await);
+    let caller = Peer::bind(81).await;
+    let other = Peer::bind(81).await;
+    let callee = Peer::bind(82).await;
     let account = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"\nchannels = 1\n";
     let trunks = tables(&caller, callee.address).replace("channels = 5", "channels = 5\naccount = \"acme\"");
     let bench = TestNode::start(81, 41_760, Vec::new(), &format!("{account}{trunks}")).await;
@@ -35,7 +37,9 @@ async fn a_call_takes_one_channel_of_its_account_and_the_next_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarded_call_takes_a_channel_of_the_account_that_forwards_it() {
-    let (caller, other, callee) = (Peer::bind(83).await, Peer::bind(83).await, Peer::bind(84).await);
+    let caller = Peer::bind(83).await;
+    let other = Peer::bind(83).await;
+    let callee = Peer::bind(84).await;
     let forwarder = "account = [{ name = 'acme', currency = 'EUR', channels = 1 }]\n\
                      number = [{ number = '+447700900001', account = 'acme', to = 'number:+447700900002' }]\n";
     let bench =
@@ -54,7 +58,8 @@ async fn forwarded_call_takes_a_channel_of_the_account_that_forwards_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn standalone_node_grants_channels_after_an_upgrade() {
-    let (caller, callee) = (Peer::bind(185).await, Peer::bind(186).await);
+    let caller = Peer::bind(185).await;
+    let callee = Peer::bind(186).await;
     let bench = TestNode::start(185, 41_760, Vec::new(), &tables(&caller, callee.address)).await;
     let store = &bench.node.parts().tables;
     // This is how the node records a new protocol version.

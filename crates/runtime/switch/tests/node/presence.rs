@@ -20,7 +20,8 @@ async fn ask(
     headers: &[(&str, &str)],
     (content_type, body): (&str, &str),
 ) -> Message {
-    let (peer, uri) = (Peer::bind(host).await, format!("sip:{to}@{}", bench.address));
+    let peer = Peer::bind(host).await;
+    let uri = format!("sip:{to}@{}", bench.address);
     let send = async |challenge: Option<Challenge>| {
         let mut request = peer.request_to(method, &uri, user);
         headers.iter().for_each(|(name, value)| request.add_as(name, value));
@@ -42,14 +43,16 @@ async fn register_alice(bench: &TestNode, host: u8) -> Peer {
 
 #[tokio::test]
 async fn publication_overrides_the_registration_until_its_owner_removes_it() {
-    let (bench, watcher) = (TestNode::start(171, 43_700, Vec::new(), TABLES).await, Peer::bind(171).await);
+    let bench = TestNode::start(171, 43_700, Vec::new(), TABLES).await;
+    let watcher = Peer::bind(171).await;
     assert_eq!(subscribe(&watcher, &bench, BOB, "101", "presence").await.code(), Some(200));
     lamp(&watcher, "<basic>closed</basic>").await;
     let _phone = register_alice(&bench, 171).await;
     lamp(&watcher, "<basic>open</basic>").await;
 
     let away = Presence { status: PresenceStatus::Away, note: "<lunch>".into() }.document("sip:alice@test");
-    let (at, event) = ((&bench, 171), ("Event", "presence"));
+    let at = (&bench, 171);
+    let event = ("Event", "presence");
     let published = ask(at, ALICE, (Method::Publish, "alice"), &[event], (PIDF, &away)).await;
     lamp(&watcher, "<note>&lt;lunch&gt;</note>").await;
     let remove = [event, ("SIP-If-Match", published.get_other("SIP-ETag").unwrap()), ("Expires", "0")];
@@ -78,7 +81,8 @@ async fn voicemail_server_sets_mwi_only_for_its_own_account() {
     for (host, to, body, code) in
         [(103, "alice", &*two, 403), (173, "eve", &*two, 404), (173, "101", "?", 400), (173, "101", &*two, 200)]
     {
-        let (event, body) = ([("Event", "message-summary")], (MwiSummary::CONTENT_TYPE, body));
+        let event = [("Event", "message-summary")];
+        let body = (MwiSummary::CONTENT_TYPE, body);
         assert_eq!(ask((&bench, host), ("mail", ""), (Method::Notify, to), &event, body).await.code(), Some(code));
     }
     let subscriber = Peer::bind(172).await;
@@ -140,7 +144,8 @@ async fn ledger_has_the_texts_that_the_carrier_has_accepted() {
         }
     };
     tokio::select! { () = send => {}, () = serve => {} }
-    let (tables, owed) = (bench.node.parts().tables.clone(), Money(-50_000));
+    let tables = bench.node.parts().tables.clone();
+    let owed = Money(-50_000);
     until("one text is refunded", || tables.ledger().books().book("acme").unwrap().balance() == owed).await;
     // The refund's entry is written before any later change.
     bench.apply("[[account]]\nname = 'later'\ncurrency = 'EUR'").await;

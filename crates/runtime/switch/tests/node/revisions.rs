@@ -39,7 +39,9 @@ async fn acknowledge(caller: &Peer, refused: &Message, node: SocketAddr) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_call_after_a_change_goes_to_the_new_gateway() {
-    let (caller, one, other) = (Peer::bind(90).await, Peer::bind(91).await, Peer::bind(92).await);
+    let caller = Peer::bind(90).await;
+    let one = Peer::bind(91).await;
+    let other = Peer::bind(92).await;
     let bench = TestNode::start(90, 41_700, Vec::new(), &tables(&caller, &[("out", one.address, 5)], "\"out\"")).await;
     for round in 0..12 {
         let callee = if round % 2 == 0 { &other } else { &one };
@@ -53,7 +55,8 @@ async fn the_next_call_after_a_change_goes_to_the_new_gateway() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_call_after_a_change_counts_by_the_new_limit() {
-    let (caller, callee) = (Peer::bind(93).await, Peer::bind(94).await);
+    let caller = Peer::bind(93).await;
+    let callee = Peer::bind(94).await;
     let with = |channels| tables(&caller, &[("out", callee.address, channels)], "\"out\"");
     let bench = TestNode::start(93, 41_720, Vec::new(), &with(1)).await;
     caller.send(&invite(&caller, bench.address), bench.address).await;
@@ -74,7 +77,9 @@ async fn the_next_call_after_a_change_counts_by_the_new_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_is_being_set_up_keeps_its_tables_but_tries_no_trunk_that_is_gone() {
-    let (caller, near, far) = (Peer::bind(95).await, Peer::bind(96).await, Peer::bind(97).await);
+    let caller = Peer::bind(95).await;
+    let near = Peer::bind(96).await;
+    let far = Peer::bind(97).await;
     let both = [("near", near.address, 5), ("far", far.address, 5)];
     let all = tables(&caller, &both, "\"near\", \"far\"");
     let bench = TestNode::start(95, 41_740, Vec::new(), &all).await;

@@ -63,7 +63,8 @@ trunks = ["out"]
 async fn a_call_goes_to_a_carrier_over_tls_and_is_known_there_by_its_certificate() {
     let folder = tempfile::tempdir().expect("a folder");
     let [own, carrier] = certificates(folder.path(), ["sip.own.test", "127.0.70.99"]);
-    let (caller, callee) = (Peer::bind(98).await, Peer::bind(99).await);
+    let caller = Peer::bind(98).await;
+    let callee = Peer::bind(99).await;
     // From any address: the name in the certificate is all that it knows of us.
     let known = tables("certificate = \"sip.own.test\"", &format!("address = \"{}\"", callee.address));
     let carrier = TestNode::secure(99, 41_840, carrier, &known).await;

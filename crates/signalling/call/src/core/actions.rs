@@ -30,16 +30,16 @@ fn is_over(action: &CallAction) -> bool {
 
 impl ApiActionQueue {
     /// Why no further action can be added.
-    pub(crate) fn refusal(&self) -> Option<&'static str> {
+    pub(crate) fn refusal_reason(&self) -> Option<&'static str> {
         if self.all.last()?.id >= MAX_TOTAL_API_ACTIONS {
             return Some("it has had 1,000 actions");
         }
         (self.all.len() >= MAX_QUEUED_API_ACTIONS && !is_over(&self.all[0])).then_some("it has 16 unfinished actions")
     }
 
-    /// Queues an action; `false` if there is a [`Self::refusal`].
-    pub(crate) fn add(&mut self, action: CallAction) -> bool {
-        if self.refusal().is_some() {
+    /// Queues an action; `false` if there is a [`Self::refusal_reason`].
+    pub(crate) fn add_action(&mut self, action: CallAction) -> bool {
+        if self.refusal_reason().is_some() {
             return false;
         }
         let id = self.all.last().map_or(1, |last| last.id + 1);
@@ -49,15 +49,15 @@ impl ApiActionQueue {
     }
 
     /// The action that is running, or is the next to start.
-    pub(crate) fn pending(&mut self) -> Option<&mut CallAction> {
+    pub(crate) fn pending_action(&mut self) -> Option<&mut CallAction> {
         self.all.iter_mut().find(|action| !is_over(action))
     }
 
-    pub(crate) fn stored(&self) -> Box<StoredActions> {
+    pub(crate) fn to_stored(&self) -> Box<StoredActions> {
         Box::new(StoredActions { all: self.all.iter().map(CallAction::encode_to_vec).collect() })
     }
 
-    pub(crate) fn restored(stored: &StoredActions) -> Box<Self> {
+    pub(crate) fn from_stored(stored: &StoredActions) -> Box<Self> {
         let all = stored.all.iter().filter_map(|bytes| CallAction::decode(&bytes[..]).ok()).collect();
         Box::new(Self { all, ..Self::default() })
     }
@@ -65,33 +65,35 @@ impl ApiActionQueue {
 
 impl CommonState {
     /// Whether the API has placed the call, and no party has taken the caller's side yet.
-    pub(crate) fn is_placed(&self) -> bool {
+    pub(crate) fn is_placed_by_api(&self) -> bool {
         self.caller.as_ref().is_some_and(|caller| caller.flow == ANNOUNCEMENT_PSEUDO_FLOW)
             && self.leg(MediaSide::A).is_none_or(|leg| leg.attempt == 0)
     }
 
     /// The running action, with the side in whose place the switch acts.
-    pub(crate) fn action(&self) -> Option<(MediaSide, &CallAction)> {
+    pub(crate) fn running_action(&self) -> Option<(MediaSide, &CallAction)> {
         let action = self.actions.as_ref()?.all.iter().find(|action| !is_over(action))?;
         (action.state() != ActionState::Queued).then(|| (SIDES[usize::from(action.is_for_caller())], action))
     }
 
     /// Whether transfer is that of an action.
-    pub(crate) fn has_transfer_action(&self) -> bool {
-        self.action().is_some_and(|(_, action)| action.kind() == ActionKind::Transfer)
+    pub(crate) fn is_transfer_by_api_action(&self) -> bool {
+        self.running_action().is_some_and(|(_, action)| action.kind() == ActionKind::Transfer)
     }
 
     /// The action that waits to be admitted to another call.
-    pub(crate) fn join_action(&self) -> Option<&CallAction> {
-        Some(self.action()?.1).filter(|action| matches!(action.kind(), ActionKind::Join | ActionKind::Listen))
+    pub(crate) fn pending_join_action(&self) -> Option<&CallAction> {
+        Some(self.running_action()?.1).filter(|action| matches!(action.kind(), ActionKind::Join | ActionKind::Listen))
     }
 
     /// Gives the pending action its result. A failure has a SIP status, or 0, and a reason.
     pub(crate) fn end_action(&mut self, result: Result<(), (u16, &str)>) -> Option<()> {
         let actions = self.actions.as_mut()?;
-        let (action, (code, reason)) = (actions.pending()?, result.err().unwrap_or_default());
+        let action = actions.pending_action()?;
+        let (code, reason) = result.err().unwrap_or_default();
         action.set_state(if result.is_ok() { ActionState::Done } else { ActionState::Failed });
-        (action.sip_code, action.reason) = (code.into(), reason.to_owned());
+        action.sip_code = code.into();
+        action.reason = reason.to_owned();
         actions.until = None;
         Some(())
     }
@@ -102,7 +104,7 @@ impl CommonState {
         for action in all.iter().take_while(|action| is_over(action)) {
             if action.id > *reported {
                 *reported = action.id;
-                self.out.push_back(Effect::ActionEnded(Box::new(action.clone())));
+                self.effects.push_back(Effect::ActionEnded(Box::new(action.clone())));
             }
         }
     }

@@ -3,7 +3,7 @@
 use crate::context::NodeContextWithTime;
 use crate::core::caller::Caller;
 use crate::core::credentials::{AuthHeaders, OutgoingDigestState};
-use crate::core::encryption::{MediaMismatch, is_read};
+use crate::core::encryption::{MediaMismatch, would_expose_sdes_keys};
 use crate::core::requester::NewLegRequester;
 use crate::core::resources::GrantedHops;
 use crate::effect::{AttemptFlags, MediaSide};
@@ -17,8 +17,8 @@ use routing::health::RouteChoice;
 use routing::{Attempt, BillTo, MissedCallReason};
 use schema::{E164, Egress, RoutingNumber, Srtp, Trunk};
 use serde::{Deserialize, Serialize};
-use sip::Message;
 use sip::session_timer::SessionTimerPolicy;
+use sip::{Message, q850, status};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub(crate) struct RouteProgress {
     /// after all others have failed, and are not deferred again.
     pub(crate) put_off: usize,
     /// The number of attempts started.
-    pub(crate) made: u32,
+    pub(crate) started_attempts: u32,
     /// How many redirections were followed.
     pub(crate) redirects: u32,
     /// Attempts that were redirected.
@@ -57,7 +57,7 @@ pub(crate) struct RouteProgress {
     pub(crate) missed: Option<MissedCallReason>,
     /// The lookups for the number to which the call was last forwarded or transferred. They are repeated after a
     /// takeover.
-    pub(crate) looked_up: Option<Box<(E164, Findings)>>,
+    pub(crate) forwarding_lookups: Option<Box<(E164, Findings)>>,
     /// The [`CallAttempt::route_choice`] of an attempt that was not sent, which passes to the next one.
     pub(crate) unused_choice: Option<Arc<RouteChoice>>,
 }
@@ -79,12 +79,12 @@ impl RouteProgress {
 
     /// How many of the next attempts may go before `attempt` if its trunk is unavailable. A member of a ring group
     /// keeps its turn.
-    fn alternatives(&self, attempt: &Attempt) -> usize {
+    fn count_alternatives(&self, attempt: &Attempt) -> usize {
         self.attempts.iter().take_while(|next| attempt.member.is_none() || next.member == attempt.member).count()
     }
 
     /// Removes the attempts of the ring-all group at the front, if there is one.
-    pub(crate) fn take_group(&mut self) -> Vec<Attempt> {
+    pub(crate) fn take_ring_all_group(&mut self) -> Vec<Attempt> {
         let Some(group) = self.attempts.front().and_then(Attempt::parallel_group) else { return Vec::new() };
         let count = self.attempts.iter().take_while(|attempt| attempt.parallel_group() == Some(group)).count();
         self.put_off = self.put_off.min(self.attempts.len() - count);
@@ -92,14 +92,14 @@ impl RouteProgress {
     }
 
     /// The route of a group member with these attempts.
-    pub(crate) fn of_member(&self, attempts: &[Attempt]) -> Self {
+    pub(crate) fn for_group_member(&self, attempts: &[Attempt]) -> Self {
         let own = Self::new(attempts.iter().cloned(), self.since);
         Self { redirects: self.redirects, missed: self.missed, requester: self.requester.clone(), ..own }
     }
 
     /// What lookups have found for the number of a forwarded or transferred attempt.
-    pub(crate) fn findings_of(&self, attempt: &Attempt) -> Option<&Findings> {
-        let (number, findings) = self.looked_up.as_deref()?;
+    pub(crate) fn lookup_findings_for(&self, attempt: &Attempt) -> Option<&Findings> {
+        let (number, findings) = self.forwarding_lookups.as_deref()?;
         (attempt.called.split(';').next()?.parse().ok() == Some(*number)).then_some(findings)
     }
 
@@ -111,16 +111,16 @@ impl RouteProgress {
     }
 
     /// Defers an attempt until after its alternatives.
-    pub(crate) fn put_off(&mut self, attempt: Attempt) {
-        self.attempts.insert(self.alternatives(&attempt), attempt);
+    pub(crate) fn defer_attempt(&mut self, attempt: Attempt) {
+        self.attempts.insert(self.count_alternatives(&attempt), attempt);
         self.put_off += 1;
     }
 
     /// Removes and returns the next attempt. The flag says whether it may be deferred if its trunk is unavailable,
     /// which requires that it was not deferred before and that other attempts remain.
-    pub(crate) fn next(&mut self) -> Option<(Attempt, bool)> {
+    pub(crate) fn take_next_attempt(&mut self) -> Option<(Attempt, bool)> {
         let next = self.attempts.pop_front()?;
-        let others = self.alternatives(&next);
+        let others = self.count_alternatives(&next);
         let is_spared = others >= self.put_off;
         self.put_off = self.put_off.min(others);
         Some((next, is_spared && others > 0))
@@ -148,7 +148,7 @@ pub(crate) struct CallAttempt {
     pub(crate) since: Instant,
     pub(crate) ringing: Option<Now>,
     /// The caller has received ringing or an announcement.
-    pub(crate) rang: bool,
+    pub(crate) has_rung: bool,
     /// Whether other attempts remain, and whether this is an emergency call.
     pub(crate) flags: AttemptFlags,
     /// Other members of a ring-all group are called at the same time.
@@ -158,26 +158,26 @@ pub(crate) struct CallAttempt {
     pub(crate) caller_out: Arc<str>,
     pub(crate) called_out: Arc<str>,
     /// Parameters of the called number in the Request-URI, each with its `;`.
-    pub(crate) ported: Arc<str>,
+    pub(crate) portability_parameters: Arc<str>,
     /// The egress rules that rewrote the numbers, until the SIP trace has them.
-    pub(crate) renumbered: Vec<rules::AppliedRule>,
+    pub(crate) applied_number_rules: Vec<rules::AppliedRule>,
     pub(crate) call_id: Arc<str>,
     /// Our tag in the attempt's dialogs.
     pub(crate) tag: Arc<str>,
     /// The INVITE's client transaction.
     pub(crate) client: u32,
     /// The CSeq number of the attempt's INVITE.
-    pub(crate) seq: u32,
+    pub(crate) invite_cseq: u32,
     /// Our session timer policy for this attempt.
     pub(crate) session: SessionTimerPolicy,
     /// Whether the attempt's INVITE requests a session timer (RFC 4028) on our own initiative.
     pub(crate) asks_session: bool,
     /// The digest challenges received from the current hop. `credentials` holds the headers that answer them in the
     /// next INVITE.
-    pub(crate) login: Option<Box<OutgoingDigestState>>,
+    pub(crate) digest_state: Option<Box<OutgoingDigestState>>,
     pub(crate) credentials: AuthHeaders,
     /// The session interval was raised after a 422.
-    pub(crate) raised: bool,
+    pub(crate) has_raised_session_interval: bool,
     /// The last INVITE had an ISUP body.
     pub(crate) has_isup: bool,
     /// The target has rejected such an INVITE with 415.
@@ -185,7 +185,7 @@ pub(crate) struct CallAttempt {
     /// The target's configured SRTP policy.
     pub(crate) srtp: Srtp,
     /// The next hop rejected an offer of optional SRTP (SDES keys on plain RTP), so SRTP is now offered as mandatory.
-    pub(crate) insists: bool,
+    pub(crate) was_optional_srtp_rejected: bool,
     /// The next hop rejected both optional and mandatory SDES-keyed SRTP, so it is now offered DTLS-SRTP.
     pub(crate) offers_handshake: bool,
     /// The hop rejected DTLS-SRTP with the feedback profile (SAVPF), so SAVP is offered instead.
@@ -195,7 +195,7 @@ pub(crate) struct CallAttempt {
     /// The hop has refused the INVITE over TCP, so even a large one starts on UDP.
     pub(crate) stays_on_udp: bool,
     /// The signature in the attempt's INVITE, unless it is only the caller's.
-    pub(crate) signed: Option<Box<crate::record::StirRecord>>,
+    pub(crate) stir_record: Option<Box<crate::record::StirRecord>>,
 }
 
 /// An attempt whose carrier may still answer, and bill, an INVITE that we have given up.
@@ -226,7 +226,7 @@ impl CallAttempt {
             started,
             since,
             ringing: None,
-            rang: false,
+            has_rung: false,
             flags: AttemptFlags::default(),
             is_parallel: false,
             is_counted: false,
@@ -234,33 +234,33 @@ impl CallAttempt {
             media: None,
             caller_out: Arc::default(),
             called_out: Arc::default(),
-            ported: Arc::default(),
-            renumbered: Vec::new(),
+            portability_parameters: Arc::default(),
+            applied_number_rules: Vec::new(),
             call_id: Arc::default(),
             tag: Arc::default(),
             client: 0,
-            seq: 1,
+            invite_cseq: 1,
             session: SessionTimerPolicy::default(),
             asks_session: false,
-            login: None,
+            digest_state: None,
             credentials: AuthHeaders::new(),
-            raised: false,
+            has_raised_session_interval: false,
             has_isup: false,
             refuses_isup: false,
             srtp: Srtp::Off,
-            insists: false,
+            was_optional_srtp_rejected: false,
             offers_handshake: false,
             refuses_feedback: false,
             is_plain: false,
             stays_on_udp: false,
-            signed: None,
+            stir_record: None,
         }
     }
 
     /// Whether a forwarder or transferor pays for an answer that the call does not use. A caller never pays for a call
     /// that it saw fail, and a DID without an account forwards at the operator's cost.
     pub(crate) fn has_late_payer(&self) -> bool {
-        let payer = self.bill_to().filter(|_| !self.flags.is_emergency);
+        let payer = if self.flags.is_emergency { None } else { self.paying_accounts() };
         payer.is_some_and(|payer| self.plan.forwarded_by.is_none() || payer.role == ChargeRole::Forwarder)
     }
 
@@ -271,43 +271,47 @@ impl CallAttempt {
     }
 
     /// The side of the call that the new leg takes.
-    pub(crate) fn side(&self) -> MediaSide {
+    pub(crate) fn new_leg_side(&self) -> MediaSide {
         self.requester.as_ref().map_or(MediaSide::B, |requester| requester.side)
     }
 
     /// The caller of this leg, unless that is the call's own.
-    pub(crate) fn payer(&self) -> Option<&Caller> {
+    pub(crate) fn paying_caller(&self) -> Option<&Caller> {
         Some(&self.requester.as_ref()?.caller)
     }
 
     /// The accounts that pay for a forwarded or transferred leg; `None` for one that the caller has dialled.
-    pub(crate) fn bill_to(&self) -> Option<Arc<BillTo>> {
-        let of_transfer = self.payer().map(|payer| Arc::new(self.plan.payer(&payer.source.account())));
+    pub(crate) fn paying_accounts(&self) -> Option<Arc<BillTo>> {
+        let of_transfer = self.paying_caller().map(|payer| Arc::new(self.plan.payer(&payer.source.account_name())));
         of_transfer.or_else(|| self.plan.bill_to.clone().filter(|bill_to| bill_to.role == ChargeRole::Forwarder))
     }
 
     /// Whether the current hop is offered DTLS-SRTP.
-    pub(crate) fn shakes(&self) -> bool {
-        self.offers_handshake || (!self.is_plain && self.hops.front().is_some_and(NextHop::is_web))
+    pub(crate) fn offers_dtls_srtp(&self) -> bool {
+        self.offers_handshake || (!self.is_plain && self.hops.front().is_some_and(NextHop::is_websocket))
     }
 
     /// The properties of the connection to the current hop that determine the SRTP key exchange.
-    pub(crate) fn way(&self, env: &NodeContextWithTime<'_>) -> KeyExchangeProperties {
+    pub(crate) fn key_exchange_properties(&self, context: &NodeContextWithTime<'_>) -> KeyExchangeProperties {
         let hop = self.hops.front();
         KeyExchangeProperties {
-            shakes: self.shakes(),
-            is_read: hop.is_some_and(|hop| is_read(env, hop.carrier())),
-            is_web: hop.is_some_and(NextHop::is_web),
+            uses_dtls_srtp: self.offers_dtls_srtp(),
+            is_read: hop.is_some_and(|hop| would_expose_sdes_keys(context, hop.actual_transport())),
+            is_web: hop.is_some_and(NextHop::is_websocket),
             refuses_feedback: self.refuses_feedback,
         }
     }
 
     /// Returns why SRTP keys cannot be negotiated with the current hop although its policy requires SRTP; `None` if
     /// there is no such problem. `is_secured` says whether this node can terminate SRTP for the call.
-    pub(crate) fn unfit(&self, env: &NodeContextWithTime<'_>, is_secured: bool) -> Option<MediaMismatch> {
-        let way = self.way(env);
+    pub(crate) fn find_srtp_mismatch(
+        &self,
+        context: &NodeContextWithTime<'_>,
+        is_secured: bool,
+    ) -> Option<MediaMismatch> {
+        let key_exchange = self.key_exchange_properties(context);
         let why = match is_secured {
-            true if way.shakes || !way.is_read => return None,
+            true if key_exchange.uses_dtls_srtp || !key_exchange.is_read => return None,
             true => MediaMismatch::Read,
             false => MediaMismatch::BadSdp(sip::sdp::SdpError::NoKeys),
         };
@@ -315,50 +319,61 @@ impl CallAttempt {
     }
 
     /// Gives the party on `side` the SRTP policy and the connection properties of the current hop.
-    pub(crate) fn secure_hop(&self, env: &NodeContextWithTime<'_>, media: &mut Media, side: MediaSide) {
-        media.reach(side, if self.insists { Srtp::Required } else { self.srtp }, self.way(env));
+    pub(crate) fn apply_hop_srtp_policy(&self, context: &NodeContextWithTime<'_>, media: &mut Media, side: MediaSide) {
+        media.set_srtp_policy_of_side(
+            side,
+            if self.was_optional_srtp_rejected { Srtp::Required } else { self.srtp },
+            self.key_exchange_properties(context),
+        );
     }
 
     /// The value of the `trunk` metrics label for this attempt: the trunk's name, or `user` for a SIP user.
-    pub(crate) fn metric(&self) -> Arc<str> {
-        self.callee().metric()
+    pub(crate) fn trunk_metric_label(&self) -> Arc<str> {
+        self.callee().trunk_metric_label()
     }
 
     /// The trunk or SIP user that is called.
     pub(crate) fn callee(&self) -> TrunkOrUser {
-        TrunkOrUser::at(&self.plan.target)
+        TrunkOrUser::from_attempt_target(&self.plan.target)
     }
 
     /// The egress settings, if the target is a trunk.
-    pub(crate) fn egress(&self) -> Option<&Egress> {
+    pub(crate) fn egress_settings(&self) -> Option<&Egress> {
         self.plan.target.trunk().and_then(|trunk| trunk.egress.as_ref())
     }
 
     /// Whether a failure causes failover to the next attempt instead of being returned to the caller.
-    pub(crate) fn reroutes(&self, failure: AttemptFailure) -> bool {
+    pub(crate) fn fails_over_after(&self, failure: AttemptFailure) -> bool {
         let usual: &[u16] = &Egress::DEFAULT_REROUTE_CODES;
-        failure.reroutes(self.egress().map_or(usual, |egress| &egress.reroute), self.rang)
+        failure.reroutes(self.egress_settings().map_or(usual, |egress| &egress.reroute), self.has_rung)
     }
 
     /// When a call must end if this attempt is answered now. `from` is the trunk that requested the attempt, and
     /// `until` the call's limit so far.
-    pub(crate) fn deadline(&self, env: &NodeContextWithTime<'_>, from: Option<&Arc<Trunk>>, until: Instant) -> Instant {
+    pub(crate) fn call_deadline(
+        &self,
+        context: &NodeContextWithTime<'_>,
+        from: Option<&Arc<Trunk>>,
+        until: Instant,
+    ) -> Instant {
         if self.flags.is_emergency {
-            return until.max(env.now.mono + MAX_EMERGENCY_DURATION);
+            return until.max(context.now.mono + MAX_EMERGENCY_DURATION);
         }
         let trunks =
-            [from.map(Arc::as_ref), self.plan.target.as_origin().trunk(), env.view.forwarding_trunk(&self.plan)];
+            [from.map(Arc::as_ref), self.plan.target.as_origin().trunk(), context.view.forwarding_trunk(&self.plan)];
         let limits = trunks.into_iter().flatten().map(|trunk| trunk.max_call_seconds).filter(|seconds| *seconds > 0);
-        limits.map(|seconds| env.now.mono + Duration::from_secs(seconds.into())).fold(until, Instant::min)
+        limits.map(|seconds| context.now.mono + Duration::from_secs(seconds.into())).fold(until, Instant::min)
     }
 
     /// The timeouts for any response and for progress after 100. They are shorter for an emergency call that has other
     /// routes.
-    pub(crate) fn timeout(&self, env: &NodeContextWithTime<'_>) -> [Duration; 2] {
+    pub(crate) fn response_timeouts(&self, context: &NodeContextWithTime<'_>) -> [Duration; 2] {
         let seconds = |seconds: u32| Duration::from_secs(u64::from(seconds));
-        let own = self.egress().map_or([env.settings.max_wait, seconds(Egress::DEFAULT_PROGRESS_SECONDS)], |egress| {
-            [seconds(egress.timeout_seconds), seconds(egress.progress_seconds)]
-        });
+        let own = self
+            .egress_settings()
+            .map_or([context.settings.max_wait, seconds(Egress::DEFAULT_PROGRESS_SECONDS)], |egress| {
+                [seconds(egress.timeout_seconds), seconds(egress.progress_seconds)]
+            });
         if self.flags.is_emergency && self.flags.has_others {
             return [own[0].min(EMERGENCY_FAILOVER_TIMEOUTS[0]), own[1].min(EMERGENCY_FAILOVER_TIMEOUTS[1])];
         }
@@ -380,7 +395,7 @@ impl CallAttempt {
 
     /// Whether a channel was `refused` because the called customer is full. Its caller gets 486, because a carrier would
     /// try our other sites after a 503. A wholesale partner expects the 503.
-    pub(crate) fn is_customer_full(&self, env: &NodeContextWithTime<'_>, refused: ChannelRefusal) -> bool {
+    pub(crate) fn is_customer_full(&self, context: &NodeContextWithTime<'_>, refused: ChannelRefusal) -> bool {
         let is_to_carrier = self.plan.plan.is_some();
         let is_account_full = refused == ChannelRefusal::AccountLimit;
         let called_account = if is_to_carrier && is_account_full {
@@ -390,7 +405,7 @@ impl CallAttempt {
         } else {
             None
         };
-        called_account.and_then(|name| env.view.account(name)).is_some_and(|account| !account.is_carrier())
+        called_account.and_then(|name| context.view.account(name)).is_some_and(|account| !account.is_carrier())
     }
 }
 
@@ -404,7 +419,9 @@ pub(crate) const fn failure_of(refused: ChannelRefusal) -> (AttemptFailure, &'st
         ChannelRefusal::AccountLimit | ChannelRefusal::AccountRate => {
             (AttemptFailure::Capacity, "account limit reached")
         }
-        ChannelRefusal::Credit => (AttemptFailure::Response { code: 402, q850: Some(21) }, CDR_REASON_NO_CREDIT),
+        ChannelRefusal::Credit => {
+            (AttemptFailure::with_cause(status::PAYMENT_REQUIRED, q850::CALL_REJECTED), CDR_REASON_NO_CREDIT)
+        }
         ChannelRefusal::NoBooks => (AttemptFailure::Capacity, CDR_REASON_BALANCE_UNKNOWN),
         ChannelRefusal::NotRegistered => (AttemptFailure::Absent, AttemptFailure::Absent.reject().reason),
         ChannelRefusal::Unresolvable => (AttemptFailure::Transport, "the carrier's name does not resolve"),

@@ -12,7 +12,7 @@ use std::time::Duration;
 pub(crate) struct AudioGapLog {
     /// The last report of this node's relay, and its time.
     pub(crate) gaps: [AudioGaps; 2],
-    pub(crate) reported: Instant,
+    pub(crate) reported_at: Instant,
     /// The gaps on former nodes, in milliseconds.
     pub(crate) carried_ms: [u32; 2],
     /// Whether the side has been counted in the metrics.
@@ -24,9 +24,9 @@ pub(crate) struct AudioGapLog {
     /// The time up to which the last takeover's interruption has been added.
     interrupted_until: Option<Instant>,
     /// The relay's statistics when the latest transfer began.
-    pub(crate) measured: Option<Box<MediaStats>>,
+    pub(crate) stats_at_transfer: Option<Box<MediaStats>>,
     /// The attempts whose rows were open at the last transfer, and the judgement of their audio.
-    pub(crate) former: Vec<(u32, CdrAudioQuality)>,
+    pub(crate) quality_before_transfer: Vec<(u32, CdrAudioQuality)>,
 }
 
 /// The audio fields of a CDR row.
@@ -40,14 +40,17 @@ pub(crate) struct CdrAudioQuality {
 
 impl AudioGapLog {
     /// The judgement for the CDR row of an attempt that was answered before the last transfer.
-    pub(crate) fn judgement_of(&self, attempt: u32) -> Option<CdrAudioQuality> {
-        self.former.iter().find(|(former, _)| *former == attempt).map(|(_, judgement)| judgement.clone())
+    pub(crate) fn audio_quality_of_attempt(&self, attempt: u32) -> Option<CdrAudioQuality> {
+        self.quality_before_transfer
+            .iter()
+            .find(|(former, _)| *former == attempt)
+            .map(|(_, judgement)| judgement.clone())
     }
 
     /// A side's gaps on this node, in milliseconds.
     pub(crate) fn silent_ms(&self, side: usize, now: Instant) -> u32 {
         let AudioGaps { ended_ms, open_ms } = self.gaps[side];
-        let since_ms = if open_ms > 0 { millis(now.since(self.reported)) } else { 0 };
+        let since_ms = if open_ms > 0 { millis(now.since(self.reported_at)) } else { 0 };
         ended_ms.saturating_add(open_ms).saturating_add(since_ms)
     }
 
@@ -55,7 +58,8 @@ impl AudioGapLog {
     pub(crate) fn take_over(&mut self, now: Instant, failed: Option<Instant>) {
         let until = failed.unwrap_or(now).min(now);
         self.carried_ms = [0, 1].map(|side| self.carried_ms[side].saturating_add(self.silent_ms(side, until)));
-        (self.gaps, self.interrupted_until) = (Default::default(), failed);
+        self.gaps = Default::default();
+        self.interrupted_until = failed;
     }
 
     /// Extends a takeover's interruption until now, when a party has responded to its re-INVITE or failed to.
@@ -65,7 +69,7 @@ impl AudioGapLog {
         }
     }
 
-    pub(crate) fn stored(&self, now: Instant) -> StoredGaps {
+    pub(crate) fn to_stored(&self, now: Instant) -> StoredGaps {
         let [a_ms, b_ms] = [0, 1].map(|side| self.carried_ms[side].saturating_add(self.silent_ms(side, now)));
         let [is_a_silent, is_b_silent] = self.gaps.map(|gaps| gaps.open_ms > 0);
         StoredGaps {
@@ -78,15 +82,15 @@ impl AudioGapLog {
         }
     }
 
-    /// The reverse of [`Self::stored`], for a checkpoint that was `written` then.
-    pub(crate) fn restored(stored: StoredGaps, written: Instant) -> Box<Self> {
+    /// The reverse of [`Self::to_stored`], for a checkpoint that was `written` then.
+    pub(crate) fn from_stored(stored: StoredGaps, written: Instant) -> Box<Self> {
         let StoredGaps { a_ms, b_ms, is_a_silent, is_b_silent, interrupted_ms, survives_crash } = stored;
         let gaps = [(a_ms, is_a_silent), (b_ms, is_b_silent)].map(|(ms, is_silent)| match is_silent {
             true => AudioGaps { ended_ms: 0, open_ms: ms },
             false => AudioGaps { ended_ms: ms, open_ms: 0 },
         });
         let is_counted = gaps.map(is_serious);
-        Box::new(Self { gaps, reported: written, is_counted, interrupted_ms, survives_crash, ..Self::default() })
+        Box::new(Self { gaps, reported_at: written, is_counted, interrupted_ms, survives_crash, ..Self::default() })
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) enum ByeReason {
 
 impl ByeReason {
     /// Creates a Reason header value with the Q.850 cause `q850`.
-    pub(crate) fn cause(q850: u16) -> Self {
+    pub(crate) fn from_q850_cause(q850: u16) -> Self {
         Self::Ours(format!("Q.850;cause={q850}").into())
     }
 }

@@ -47,7 +47,7 @@ pub(crate) struct Caller {
     /// The flow on which the INVITE arrived.
     pub(crate) flow: Flow,
     /// The caller is digest-authenticated, so it may be at any address, including behind NAT.
-    pub(crate) roams: bool,
+    pub(crate) may_use_any_address: bool,
     pub(crate) started: Wall,
     pub(crate) caller_in: Arc<str>,
     pub(crate) called_in: Arc<str>,
@@ -66,17 +66,17 @@ pub(crate) struct Caller {
     /// Our tag towards the caller. An early dialog for an additional fork gets a different tag.
     pub(crate) tag: Arc<str>,
     /// Option tags that the caller supports and that we pass through.
-    pub(crate) options: SmallVec<[&'static str; 2]>,
+    pub(crate) supported_option_tags: SmallVec<[&'static str; 2]>,
     /// Option tags that the caller requires.
-    pub(crate) required: SmallVec<[&'static str; 1]>,
+    pub(crate) required_option_tags: SmallVec<[&'static str; 1]>,
     /// Our session timer policy. `None`: no timer unless the caller requests one.
     pub(crate) session: Option<SessionTimerPolicy>,
     /// The called number is an emergency number for this caller. Known before any check that could reject the call.
-    pub(crate) emergency: bool,
+    pub(crate) is_emergency: bool,
     /// Its INVITE has no SDP. Not set after the takeover of an answered call.
     pub(crate) is_late_offer: bool,
     /// The caller requested privacy, which also applies towards parties that a transfer connects later.
-    pub(crate) hidden: bool,
+    pub(crate) requests_privacy: bool,
     /// Our To tags of the early dialogs that we have ended without notifying the caller, which may still send requests
     /// in them. They belong to failed attempts or to the call's previous node.
     pub(crate) early_tags: Box<[Box<str>]>,
@@ -88,20 +88,20 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// Builds the caller from its INVITE.
-    pub(crate) fn of_invite(
-        env: &NodeContextWithTime<'_>,
+    pub(crate) fn from_invite(
+        context: &NodeContextWithTime<'_>,
         source: TrunkOrUser,
         server: u32,
         invite: &Message,
         flow: &Flow,
         tag: Arc<str>,
     ) -> Self {
-        let dialled = numbers::wanted(env, &source, invite);
+        let dialled = numbers::requested_number(context, &source, invite);
         // Empty if the dialled string is not a valid number for this caller. Such a call is rejected before anything is
         // reserved.
-        let called = numbers::called(env, &source, &dialled).unwrap_or_default();
-        let (caller_in, identity) = numbers::identity(env, &source, invite);
-        let seconds = source.trunk().map_or(env.settings.session_expires, |trunk| trunk.session_expires);
+        let called = numbers::normalise_called_number(context, &source, &dialled).unwrap_or_default();
+        let (caller_in, identity) = numbers::caller_identity(context, &source, invite);
+        let seconds = source.trunk().map_or(context.settings.session_expires, |trunk| trunk.session_expires);
         let options = |name| -> SmallVec<[&'static str; 2]> {
             let known = |tag: &str| END_TO_END_OPTION_TAGS.into_iter().find(|option| option.eq_ignore_ascii_case(tag));
             invite.values(name).filter_map(known).collect()
@@ -114,27 +114,27 @@ impl Caller {
             }
         }
         Self {
-            emergency: env.view.emergency(source.origin(), &called).is_some(),
+            is_emergency: context.view.emergency(source.to_routing_origin(), &called).is_some(),
             is_late_offer: !invite.has_sdp(),
             stir: None,
-            roams: source.roams(),
+            may_use_any_address: source.may_use_any_address(),
             source,
             server,
             flow: *flow,
-            started: env.now.wall,
+            started: context.now.wall,
             caller_in: caller_in.into(),
             called_in: dialled.into(),
             called: called.into(),
-            hidden: identity.privacy || identity.from.is_none(),
+            requests_privacy: identity.privacy || identity.from.is_none(),
             identity,
             lrn: Arc::default(),
             findings: None,
             did_owner: None,
             call_id: invite.call_id().into(),
             tag,
-            options: supported,
-            required: required.into_iter().collect(),
-            session: (seconds > 0).then_some(SessionTimerPolicy { seconds, min_seconds: env.settings.min_se }),
+            supported_option_tags: supported,
+            required_option_tags: required.into_iter().collect(),
+            session: (seconds > 0).then_some(SessionTimerPolicy { seconds, min_seconds: context.settings.min_se }),
             early_tags: Box::default(),
             has_dialog: false,
             has_offered_elsewhere: false,
@@ -142,29 +142,29 @@ impl Caller {
     }
 
     /// The number that is presented to the callee, even if it is withheld.
-    pub(crate) fn number(&self) -> Option<E164> {
+    pub(crate) fn presented_number(&self) -> Option<E164> {
         self.identity.asserted.as_ref().or(self.identity.from.as_ref())?.parse().ok()
     }
 
     /// Whether the caller ID is hidden because the caller's network had none to present, and not by the caller's
     /// choice.
     pub(crate) fn is_unavailable(&self) -> bool {
-        self.hidden && trunk::caller::is_unavailable(&self.caller_in)
+        self.requests_privacy && trunk::caller::is_unavailable(&self.caller_in)
     }
 
     /// The dialled number with its LRN, if that comes from a lookup or a trusted peer.
-    pub(crate) fn ported(&self) -> Option<Ported> {
+    pub(crate) fn ported_number(&self) -> Option<Ported> {
         Some(Ported { lrn: self.findings.as_ref()?.lrn()?, number: self.called.parse().ok()? })
     }
 
     /// What a lookup has decided for the call.
-    pub(crate) fn decision(&self) -> Option<&AcceptedDecision> {
+    pub(crate) fn lookup_decision(&self) -> Option<&AcceptedDecision> {
         self.findings.as_ref()?.decision.as_deref()
     }
 
     /// The destinations by which a lookup has replaced those of the dialled number.
     pub(crate) fn decided_destinations(&self) -> Vec<Destination> {
-        self.decision().map(crate::decision::parse_destinations).unwrap_or_default()
+        self.lookup_decision().map(crate::decision::parse_destinations).unwrap_or_default()
     }
 
     /// The number to which a lookup has sent the call instead of the dialled one.
@@ -176,7 +176,7 @@ impl Caller {
     pub(crate) fn present_decided_number(&mut self) {
         let Some(decision) = self.findings.as_ref().and_then(|findings| findings.decision.as_deref()) else { return };
         crate::decision::present_caller(decision, &mut self.identity);
-        self.hidden = self.identity.privacy || self.identity.from.is_none();
+        self.requests_privacy = self.identity.privacy || self.identity.from.is_none();
     }
 
     /// Whether an attempt transfers or redirects this caller's call to an emergency number.
@@ -191,25 +191,25 @@ impl Caller {
     }
 
     /// Whether the call may be a callback from an emergency service, and so passes blocks and limits.
-    pub(crate) fn is_callback(&self) -> bool {
+    pub(crate) fn is_emergency_callback(&self) -> bool {
         self.findings.as_ref().is_some_and(|findings| findings.emergency() == EmergencyRole::Callback)
     }
 
     /// Whether an attempt delivers a callback to one of our customers. A leg that forwards it elsewhere is an ordinary
     /// one.
-    pub(crate) fn is_callback_to(&self, attempt: &routing::Attempt) -> bool {
-        attempt.plan.is_none() && self.is_callback()
+    pub(crate) fn is_emergency_callback_to(&self, attempt: &routing::Attempt) -> bool {
+        attempt.plan.is_none() && self.is_emergency_callback()
     }
 
     /// Whether the call needs an ingress channel. An emergency call does not, nor does a callback
     /// unless its caller is a paying customer.
-    pub(crate) fn needs_channel(&self, env: &NodeContextWithTime<'_>) -> bool {
-        let pays = || env.view.sell_deck_of(self.source.origin()).is_some();
-        !self.emergency && (!self.is_callback() || pays())
+    pub(crate) fn needs_channel(&self, context: &NodeContextWithTime<'_>) -> bool {
+        let pays = || context.view.sell_deck_of(self.source.to_routing_origin()).is_some();
+        !self.is_emergency && (!self.is_emergency_callback() || pays())
     }
 
     /// Records the To tags of early dialogs that we have ended without notifying the caller.
-    pub(crate) fn remember<'t>(&mut self, tags: impl Iterator<Item = &'t str>) {
+    pub(crate) fn remember_ended_early_dialogs<'t>(&mut self, tags: impl Iterator<Item = &'t str>) {
         let mut early_tags = std::mem::take(&mut self.early_tags).into_vec();
         early_tags.extend(tags.map(Box::from));
         self.early_tags = early_tags.into_boxed_slice();
@@ -219,8 +219,8 @@ impl Caller {
     pub(crate) fn forget_setup(&mut self) {
         self.called = Box::default();
         self.identity = OutgoingCallerIdentity::default();
-        self.options = SmallVec::new();
-        self.required = SmallVec::new();
+        self.supported_option_tags = SmallVec::new();
+        self.required_option_tags = SmallVec::new();
         if let Some(known) = self.findings.as_deref_mut().filter(|known| known.transfer.is_none()) {
             // The CDR's DID and caller ID depend on the decision.
             let decision = known.decision.take();
@@ -230,9 +230,9 @@ impl Caller {
 }
 
 /// Returns why the string that the caller dialled could not be read as a number; `None` if it is valid or empty.
-pub(crate) fn unread(env: &NodeContextWithTime<'_>, caller: &Caller) -> Option<DiallingError> {
+pub(crate) fn find_dialling_error(context: &NodeContextWithTime<'_>, caller: &Caller) -> Option<DiallingError> {
     let is_unread = caller.called.is_empty() && !caller.called_in.is_empty();
-    if is_unread { numbers::called(env, &caller.source, &caller.called_in).err() } else { None }
+    if is_unread { numbers::normalise_called_number(context, &caller.source, &caller.called_in).err() } else { None }
 }
 
 /// Whether a request belongs to an early dialog that we have ended without notifying the caller.

@@ -21,37 +21,37 @@ pub(crate) struct OutgoingDigestState {
     trunk: Arc<Trunk>,
     /// The latest challenge per realm.
     challenges: SmallVec<[Challenge; 1]>,
-    answered: u8,
+    answered_challenges: u8,
 }
 
 impl OutgoingDigestState {
     /// Credentials for a request to this trunk; `None` if it has no password.
-    pub(crate) fn of(trunk: Option<&Arc<Trunk>>) -> Option<Box<Self>> {
+    pub(crate) fn for_trunk(trunk: Option<&Arc<Trunk>>) -> Option<Box<Self>> {
         let trunk = trunk.filter(|trunk| trunk.egress.as_ref().is_some_and(|egress| egress.credentials().is_some()))?;
-        Some(Box::new(Self { trunk: Arc::clone(trunk), challenges: SmallVec::new(), answered: 0 }))
+        Some(Box::new(Self { trunk: Arc::clone(trunk), challenges: SmallVec::new(), answered_challenges: 0 }))
     }
 
     /// Fresh credentials for another request to the same trunk.
-    pub(crate) fn renewed(&self) -> Option<Box<Self>> {
-        Self::of(Some(&self.trunk))
+    pub(crate) fn for_next_request(&self) -> Option<Box<Self>> {
+        Self::for_trunk(Some(&self.trunk))
     }
 
     /// Whether the request carries credentials.
-    pub(crate) const fn is_given(&self) -> bool {
-        self.answered > 0
+    pub(crate) const fn has_sent_credentials(&self) -> bool {
+        self.answered_challenges > 0
     }
 
     /// Processes a 401 or 407 and returns whether to retry the request. A challenge that repeats the answered nonce
     /// means a wrong password. A new nonce does not, even without `stale`, which many servers omit.
-    pub(crate) fn accept(&mut self, response: &Message) -> bool {
+    pub(crate) fn accept_challenge(&mut self, response: &Message) -> bool {
         let asked = Challenge::all(response);
         let refused = |challenge: &Challenge| {
             !challenge.is_stale() && self.challenges.iter().any(|former| former.same_nonce(challenge))
         };
-        if asked.is_empty() || self.answered >= MAX_CHALLENGES_PER_REQUEST || asked.iter().any(refused) {
+        if asked.is_empty() || self.answered_challenges >= MAX_CHALLENGES_PER_REQUEST || asked.iter().any(refused) {
             return false;
         }
-        self.answered += 1;
+        self.answered_challenges += 1;
         for challenge in asked {
             self.challenges.retain(|former| !former.same_realm(&challenge));
             self.challenges.push(challenge);
@@ -60,7 +60,7 @@ impl OutgoingDigestState {
     }
 
     /// Builds the authorization headers that answer all challenges.
-    pub(crate) fn headers(&mut self, method: &str, uri: &str, mut seed: u64) -> AuthHeaders {
+    pub(crate) fn build_authorization_headers(&mut self, method: &str, uri: &str, mut seed: u64) -> AuthHeaders {
         let Some((username, password)) = self.trunk.egress.as_ref().and_then(Egress::credentials) else {
             return AuthHeaders::new();
         };

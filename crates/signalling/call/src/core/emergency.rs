@@ -15,7 +15,7 @@ pub(super) const EMERGENCY_TAG_SUFFIX: &str = "-sos";
 impl CommonState {
     /// Whether an emergency or test number was dialled, or was reached by a transfer or redirect.
     pub(crate) fn is_emergency(&self) -> bool {
-        self.caller.as_ref().is_some_and(|caller| caller.emergency)
+        self.caller.as_ref().is_some_and(|caller| caller.is_emergency)
             || self.emergency_transfer().is_some()
             || self.is_linked_to_emergency()
     }
@@ -23,13 +23,13 @@ impl CommonState {
     /// Whether the limits of the call's other legs are suspended. A test number does not suspend them, because it would
     /// keep an expensive leg up without credit.
     pub(crate) fn has_emergency_service(&self) -> bool {
-        self.has_own_emergency_service() || self.media.members().iter().any(|it| it.received.0.is_emergency)
+        self.has_own_emergency_service() || self.media.bridge_members().iter().any(|it| it.received.report.is_emergency)
     }
 
     /// Like [`Self::has_emergency_service`], without the other calls of a bridge.
     pub(crate) fn has_own_emergency_service(&self) -> bool {
         let ringing =
-            self.change.transfer.as_ref().filter(|transfer| transfer.rings).and_then(|it| it.refer.as_deref());
+            self.change.transfer.as_ref().filter(|transfer| transfer.has_rung).and_then(|it| it.refer.as_deref());
         self.calls_emergency_service() || self.is_linked_to_emergency() || ringing.is_some_and(names_emergency_call)
     }
 
@@ -45,7 +45,7 @@ impl CommonState {
     }
 
     fn is_linked_to_emergency(&self) -> bool {
-        let mut legs = self.paths.first().into_iter().flat_map(|path| &path.legs);
+        let mut legs = self.leg_pairs.first().into_iter().flat_map(|path| &path.legs);
         legs.any(|leg| leg.flow.is_between_calls() && leg.dialog.remote_target().ends_with(EMERGENCY_CONTACT_PARAMETER))
     }
 }

@@ -5,11 +5,11 @@ use crate::core::CommonState;
 use crate::core::rng::CallRng;
 use crate::id::CallId;
 use crate::identity::source::TrunkOrUser;
-use crate::media::{KeyExchangeProperties, MediaKeyGenerator, is_shaken};
+use crate::media::{KeyExchangeProperties, MediaKeyGenerator, uses_dtls_srtp};
 use bytes::Bytes;
 use schema::Srtp;
 use sip::sdp::{SdpError, SessionDescription};
-use sip::{Flow, MessageBuilder, Name, SentRequest, Transport};
+use sip::{Flow, MessageBuilder, Name, SentRequest, Transport, status};
 
 /// Why the media of two parties is incompatible.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,7 +26,7 @@ pub(crate) enum MediaMismatch {
 
 impl MediaMismatch {
     /// The text for the CDR's `reason` column.
-    pub(crate) const fn reason(self) -> &'static str {
+    pub(crate) const fn cdr_reason(self) -> &'static str {
         match self {
             Self::BadSdp(SdpError::NoKeys) => "no keys for encrypted media",
             Self::BadSdp(_) => "offer cannot be passed on",
@@ -37,59 +37,75 @@ impl MediaMismatch {
     }
 
     /// Adds a Warning header for the peer's operator (RFC 3261 §20.43).
-    pub(crate) fn warn(self, env: &NodeContextWithTime<'_>, builder: &mut MessageBuilder, to: &Flow) {
+    pub(crate) fn add_warning_header(self, context: &NodeContextWithTime<'_>, builder: &mut MessageBuilder, to: &Flow) {
         let (code, text) = match self {
-            Self::BadSdp(error) => (if error == SdpError::NoKeys { 302 } else { 399 }, format!("\"{error}\"")),
-            Self::NoBudget => (399, format!("\"{}\"", self.reason())),
-            Self::Called => (302, "\"the called side takes no encrypted media\"".into()),
-            Self::Read => (302, "\"the called side is not reached over TLS, and keys need that\"".into()),
+            Self::BadSdp(error) => {
+                (if error == SdpError::NoKeys { status::MOVED_TEMPORARILY } else { 399 }, format!("\"{error}\""))
+            }
+            Self::NoBudget => (399, format!("\"{}\"", self.cdr_reason())),
+            Self::Called => (status::MOVED_TEMPORARILY, "\"the called side takes no encrypted media\"".into()),
+            Self::Read => {
+                (status::MOVED_TEMPORARILY, "\"the called side is not reached over TLS, and keys need that\"".into())
+            }
         };
-        builder.add(Name::Warning, format_args!("{code} {} {text}", env.locals.advertised(to)));
+        builder.add(Name::Warning, format_args!("{code} {} {text}", context.locals.advertised_address(to)));
     }
 }
 
 /// A party's configured SRTP policy. SRTP is never mandatory for an emergency call.
 pub(crate) fn srtp_policy_of(party: &TrunkOrUser, is_emergency: bool) -> Srtp {
-    if is_emergency { party.srtp().min(Srtp::Optional) } else { party.srtp() }
+    if is_emergency { party.srtp_policy().min(Srtp::Optional) } else { party.srtp_policy() }
 }
 
 /// Whether SDES keys sent over `transport` could be read by an eavesdropper and must be withheld: the transport is
 /// unencrypted, and the `clear_keys` setting does not allow keys in clear text.
-pub(crate) const fn is_read(env: &NodeContextWithTime<'_>, transport: Transport) -> bool {
-    !env.settings.clear_keys && !transport.is_secure()
+pub(crate) const fn would_expose_sdes_keys(context: &NodeContextWithTime<'_>, transport: Transport) -> bool {
+    !context.settings.clear_keys && !transport.is_secure()
 }
 
 /// The connection properties of a party that has sent an INVITE with `offer` on `flow`.
-pub(crate) fn link_of(
-    env: &NodeContextWithTime<'_>,
+pub(crate) fn key_exchange_properties_of(
+    context: &NodeContextWithTime<'_>,
     offer: Option<&SessionDescription>,
     flow: &Flow,
 ) -> KeyExchangeProperties {
     let is_web = flow.transport.is_web();
-    let is_read = !flow.is_between_calls() && is_read(env, flow.transport);
-    KeyExchangeProperties { shakes: offer.map_or(is_web, is_shaken), is_read, is_web, refuses_feedback: false }
+    let is_read = !flow.is_between_calls() && would_expose_sdes_keys(context, flow.transport);
+    KeyExchangeProperties {
+        uses_dtls_srtp: offer.map_or(is_web, uses_dtls_srtp),
+        is_read,
+        is_web,
+        refuses_feedback: false,
+    }
 }
 
 /// Creates the generator of our SRTP keys, if this node has a key secret.
-pub(super) fn key_maker(env: &NodeContextWithTime<'_>, call: CallId, rng: &mut CallRng) -> Option<MediaKeyGenerator> {
-    let maker = MediaKeyGenerator::new(env.settings.key_secret.as_ref()?, call, rng.next(), env.now.wall);
-    Some(maker.known_by(env.settings.fingerprint.clone()))
+pub(super) fn create_key_generator(
+    context: &NodeContextWithTime<'_>,
+    call: CallId,
+    rng: &mut CallRng,
+) -> Option<MediaKeyGenerator> {
+    let key_generator =
+        MediaKeyGenerator::new(context.settings.key_secret.as_ref()?, call, rng.next_u64(), context.now.wall);
+    Some(key_generator.with_fingerprint(context.settings.fingerprint.clone()))
 }
 
 impl CommonState {
-    /// [`key_maker`] for this call.
-    pub(crate) fn key_maker(&mut self, env: &NodeContextWithTime<'_>) -> Option<MediaKeyGenerator> {
-        key_maker(env, self.id, &mut self.rng)
+    /// [`create_key_generator`] for this call.
+    pub(crate) fn create_key_generator(&mut self, context: &NodeContextWithTime<'_>) -> Option<MediaKeyGenerator> {
+        create_key_generator(context, self.id, &mut self.rng)
     }
 
     /// The SDP offer in a pending request of ours.
-    pub(crate) fn offered(&mut self, client: u32) -> Option<Bytes> {
-        self.tx.client(client)?.request.as_ref().and_then(SentRequest::message)?.sdp()
+    pub(crate) fn pending_sdp_offer(&mut self, client: u32) -> Option<Bytes> {
+        self.transactions.client_by_id(client)?.request.as_ref().and_then(SentRequest::message)?.sdp()
     }
 
     /// Rejects a request with unacceptable SDP, giving the reason in a Warning.
-    pub(crate) fn refuse_description(&mut self, env: &NodeContextWithTime<'_>, server: u32, error: SdpError) {
-        let Some(to) = self.tx.server(server).map(|server| server.to) else { return };
-        self.refuse_with(env, server, 488, |reply| MediaMismatch::BadSdp(error).warn(env, reply, &to));
+    pub(crate) fn reject_unacceptable_sdp(&mut self, context: &NodeContextWithTime<'_>, server: u32, error: SdpError) {
+        let Some(to) = self.transactions.server_by_id(server).map(|server| server.to) else { return };
+        self.respond_with_headers(context, server, status::NOT_ACCEPTABLE_HERE, |reply| {
+            MediaMismatch::BadSdp(error).add_warning_header(context, reply, &to)
+        });
     }
 }

@@ -97,7 +97,7 @@ pub(crate) enum StateMachineEvent {
 
 impl ClientTransaction {
     /// Identifies this client transaction in an event for the state machine.
-    pub(crate) const fn about(&self) -> OutgoingRequestRef {
+    pub(crate) const fn to_request_ref(&self) -> OutgoingRequestRef {
         OutgoingRequestRef { client: self.id, purpose: self.purpose, attempt: self.attempt }
     }
 }

@@ -45,29 +45,35 @@ pub(crate) struct WaitingRequest {
 impl CommonState {
     /// Applies an event to the leg on `side` of the pair with index `path`.
     pub(crate) fn advance_negotiation(&mut self, path: usize, side: MediaSide, event: NegotiationEvent) {
-        if let Some(path) = self.paths.get_mut(path) {
-            path.leg_mut(side).negotiation.apply(event);
+        if let Some(path) = self.leg_pairs.get_mut(path) {
+            path.leg_mut(side).negotiation.apply_event(event);
         }
     }
 
     /// Applies an event to every leg. An initial INVITE belongs to all its early dialogs.
     pub(crate) fn advance_negotiations(&mut self, event: NegotiationEvent) {
-        for leg in self.paths.iter_mut().flat_map(|path| &mut path.legs) {
-            leg.negotiation.apply(event);
+        for leg in self.leg_pairs.iter_mut().flat_map(|path| &mut path.legs) {
+            leg.negotiation.apply_event(event);
         }
     }
 
     /// Whether we may send a re-INVITE or an offer on a leg (RFC 3261 §14.1, RFC 3311 §5.1).
     pub(crate) fn may_offer(&self, path: usize, side: MediaSide) -> bool {
-        self.paths.get(path).is_some_and(|path| path.leg(side).negotiation.is_idle())
-            && self.tx.unacknowledged(side).is_none()
+        self.leg_pairs.get(path).is_some_and(|path| path.leg(side).negotiation.is_idle())
+            && self.transactions.unacknowledged_answer(side).is_none()
     }
 
     /// Begins the wait after a 491, and returns its end: in 2.1–4 s if we chose the Call-ID, and otherwise within 2 s
     /// (RFC 3261 §14.1). `retry_after` is a longer wait that the party has asked for, in seconds.
-    pub(crate) fn back_off(&mut self, now: Instant, path: usize, side: MediaSide, retry_after: Option<u32>) -> Instant {
-        let owns_call_id = self.paths.get(path).is_some_and(|path| path.leg(side).attempt > 0);
-        let random = Duration::from_millis(self.rng.next() % 1_900 + if owns_call_id { 2_100 } else { 0 });
+    pub(crate) fn back_off_after_glare(
+        &mut self,
+        now: Instant,
+        path: usize,
+        side: MediaSide,
+        retry_after: Option<u32>,
+    ) -> Instant {
+        let owns_call_id = self.leg_pairs.get(path).is_some_and(|path| path.leg(side).attempt > 0);
+        let random = Duration::from_millis(self.rng.next_u64() % 1_900 + if owns_call_id { 2_100 } else { 0 });
         let asked = Duration::from_secs(retry_after.unwrap_or(0).into()).min(MAX_OFFER_RETRY_AFTER);
         let until = now + random.max(asked);
         self.advance_negotiation(path, side, NegotiationEvent::BackOffBegun { until });
@@ -76,27 +82,27 @@ impl CommonState {
 
     /// When a back-off ends, or a request has waited too long.
     pub(crate) fn negotiation_timeout(&self) -> Option<Instant> {
-        let legs = self.paths.iter().flat_map(|path| &path.legs);
+        let legs = self.leg_pairs.iter().flat_map(|path| &path.legs);
         let blocked = self.deferred.waiting.iter().filter(|waiting| waiting.obstacle.is_some());
         legs.filter_map(|leg| leg.negotiation.poll_timeout()).chain(blocked.filter_map(|waiting| waiting.until)).min()
     }
 
     /// The request of transaction `server`, unless it has been answered or its dialog is gone.
-    pub(crate) fn open_request(&self, server: u32) -> Option<IncomingRequest> {
-        let transaction = self.tx.servers.iter().find(|transaction| transaction.id == server)?;
+    pub(crate) fn unanswered_request(&self, server: u32) -> Option<IncomingRequest> {
+        let transaction = self.transactions.servers.iter().find(|transaction| transaction.id == server)?;
         let side = transaction.side;
         let message = transaction.request.clone()?;
         // An INVITE with Replaces has no tag, and is for the first pair of legs.
         let is_its = |leg: &Leg| message.to_tag().is_none_or(|tag| leg.dialog.local_tag() == tag);
-        let path = self.paths.iter().position(|path| is_its(path.leg(side)))?;
+        let path = self.leg_pairs.iter().position(|path| is_its(path.leg(side)))?;
         Some(IncomingRequest { server, side, path, message })
     }
 
     /// Keeps the request of transaction `server` until `obstacle` is gone. A repeated wait keeps its first deadline.
-    pub(crate) fn defer_request(&mut self, env: &NodeContextWithTime<'_>, server: u32, obstacle: Obstacle) {
+    pub(crate) fn defer_request(&mut self, context: &NodeContextWithTime<'_>, server: u32, obstacle: Obstacle) {
         let is_unsent_replacement =
-            self.change.replacement.as_ref().is_some_and(|it| it.server == server && it.former.is_none());
-        let until = if is_unsent_replacement { None } else { Some(env.now.mono + MAX_OFFER_WAIT) };
+            self.change.replacement.as_ref().is_some_and(|it| it.server == server && it.former_media.is_none());
+        let until = if is_unsent_replacement { None } else { Some(context.now.mono + MAX_OFFER_WAIT) };
         match self.deferred.waiting.iter_mut().find(|waiting| waiting.server == server) {
             Some(waiting) => {
                 waiting.obstacle = Some(obstacle);
@@ -107,7 +113,7 @@ impl CommonState {
     }
 
     /// Whether the request of transaction `server` may wait, if its leg has not admitted it. A leg admits only one.
-    pub(crate) fn has_room_to_wait(&self, server: u32) -> bool {
+    pub(crate) fn can_defer_request(&self, server: u32) -> bool {
         self.deferred.waiting.len() < MAX_WAITING_REQUESTS || self.waiting_request(server).is_some()
     }
 
@@ -123,17 +129,17 @@ impl CommonState {
     }
 
     /// Removes the relay updates for a party that has left, which an exchange has added from effect number `first` on.
-    pub(crate) fn drop_updates_for_departed(&mut self, side: MediaSide, first: usize) {
-        if self.leg(side).is_some_and(|leg| leg.gone) {
-            let effects = self.out.split_off(first);
-            self.out.extend(effects.into_iter().filter(|effect| !effect.updates_side(side)));
+    pub(crate) fn drop_relay_updates_for_departed(&mut self, side: MediaSide, first: usize) {
+        if self.leg(side).is_some_and(|leg| leg.has_hung_up) {
+            let effects = self.effects.split_off(first);
+            self.effects.extend(effects.into_iter().filter(|effect| !effect.updates_side(side)));
         }
     }
 
     /// Whether another change of party, a re-INVITE of ours or an ACK is pending, so that no transfer can start.
     pub(crate) fn blocks_transfer(&self) -> bool {
-        let is_acknowledged = self.tx.answers.iter().all(|answer| answer.machine.is_over());
-        let is_replacing = self.change.replacement.as_ref().is_some_and(|pending| pending.former.is_some());
+        let is_acknowledged = self.transactions.answers.iter().all(|answer| answer.machine.is_over());
+        let is_replacing = self.change.replacement.as_ref().is_some_and(|pending| pending.former_media.is_some());
         is_replacing || self.change.transferor.is_some() || self.change.reinvite.is_some() || !is_acknowledged
     }
 
@@ -146,6 +152,6 @@ impl CommonState {
     pub(crate) fn has_caller_left(&self) -> bool {
         let own = self.caller.as_ref().map(|caller| caller.server);
         self.has_waiting_replacement()
-            && !self.tx.servers.iter().any(|server| Some(server.id) == own && server.is_open())
+            && !self.transactions.servers.iter().any(|server| Some(server.id) == own && server.awaits_final_response())
     }
 }

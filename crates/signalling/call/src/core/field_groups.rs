@@ -20,13 +20,13 @@ pub(crate) struct SetupState {
     /// The caller's INVITE, until its final response.
     pub(crate) invite: Option<Arc<Message>>,
     /// The SDP offer of the caller's INVITE, parsed on first use and cached because every attempt needs it.
-    pub(super) offer: Option<Arc<SessionDescription>>,
+    pub(crate) offer: Option<Arc<SessionDescription>>,
     /// The routes left to try; kept until the call is answered.
     pub(crate) route: Option<Box<RouteProgress>>,
     /// Our own reliable provisional responses to the caller, if there have been any.
     pub(crate) reliability: Option<Box<ReliableResponses>>,
     /// Why no destination with compatible media could be called.
-    pub(crate) unfit: Option<MediaMismatch>,
+    pub(crate) media_mismatch: Option<MediaMismatch>,
     /// How often the call was held back, because it may be one of ours that a vendor has returned.
     pub(crate) held_steps: u8,
     /// That suspicion has changed its route.
@@ -65,7 +65,7 @@ pub(crate) struct TakeoverHistory {
     /// The age of the checkpoint from which the call was restored, in tenths of a second.
     pub(super) staleness: u32,
     /// For legs A and B, whether the re-INVITE of a takeover or of a media restart is due or unanswered.
-    pub(crate) unmoved: [bool; 2],
+    pub(crate) is_leg_unmoved: [bool; 2],
     /// The call's previous node may already have sent the caller a 2xx, so the caller needs a re-INVITE from this node.
     pub(crate) must_move_caller: bool,
     /// After a takeover: one of the call's previous nodes may have had this node's SIP address, so an ACK does not show
@@ -77,6 +77,8 @@ pub(crate) struct TakeoverHistory {
     pub(crate) may_be_out_of_sequence: bool,
     /// The call is ended only to collect its BYEs, so none of them can wait for a response.
     pub(crate) is_given_up: bool,
+    /// The node has lost its lease, its uplink or another site, so a silent party may only be out of its reach.
+    pub(crate) is_in_partition: bool,
     /// Boxed, because few calls have any.
     pub(crate) unsettled: Option<Box<UnsettledDialogs>>,
 }
@@ -106,16 +108,16 @@ pub(crate) struct RecalledInvite {
 }
 
 impl TakeoverHistory {
-    pub(crate) fn find_recalled(&self, client: u32) -> Option<RecalledInvite> {
+    pub(crate) fn find_recalled_invite(&self, client: u32) -> Option<RecalledInvite> {
         self.unsettled.as_ref()?.recalled.iter().copied().find(|invite| invite.client == client)
     }
 
     /// Whether `response` belongs to a dialog that may still become the call's leg B.
-    pub(crate) fn is_adoptable(&self, response: &Message) -> bool {
+    pub(crate) fn is_adoptable_dialog(&self, response: &Message) -> bool {
         self.unsettled.iter().flat_map(|unsettled| &unsettled.adoptable).any(|dialog| dialog.matches(response))
     }
 
-    pub(crate) fn stop_adopting(&mut self, dialog: &Dialog) {
+    pub(crate) fn stop_adopting_dialogs(&mut self, dialog: &Dialog) {
         if let Some(unsettled) = &mut self.unsettled {
             unsettled.adoptable.retain(|it| it.call_id() != dialog.call_id() || it.remote_tag() != dialog.remote_tag());
         }
@@ -130,7 +132,7 @@ impl TakeoverHistory {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EndState {
     /// The call has ended and freed its state, and only remains to answer retransmissions.
-    pub(crate) rests: bool,
+    pub(crate) is_state_freed: bool,
     /// A party has retransmitted its BYE, so our responses to it get lost.
     pub(crate) has_repeated_bye: bool,
     /// The call was ended because credit ran out.

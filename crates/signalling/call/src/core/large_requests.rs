@@ -9,7 +9,7 @@ use crate::context::NodeContextWithTime;
 use crate::effect::Effect;
 use bytes::Bytes;
 use schema::Trunk;
-use sip::{Flow, Message, OutgoingMessageSummary, Transport};
+use sip::{Flow, Message, OutgoingMessageSummary, Transport, status};
 
 /// The largest request in bytes that is safe over UDP.
 const MAX_UDP_REQUEST_BYTES: usize = 1300;
@@ -46,7 +46,7 @@ impl RequestTransportHistory {
     /// Chooses the first transport of a request to `trunk`. Pass `None` for a party that may be behind NAT, where the
     /// TCP port of the same number belongs to another host or to none.
     pub(crate) fn new(
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         trunk: Option<&Trunk>,
         to: &Flow,
         request: &[u8],
@@ -57,31 +57,37 @@ impl RequestTransportHistory {
         } else {
             RequestTransportStage::Fixed
         };
-        Self { stage, is_retry, ..Self::default() }.renewed(env, to, request, false)
+        Self { stage, is_retry, ..Self::default() }.for_replacement_request(context, to, request, false)
     }
 
     /// Chooses the first transport of a request that replaces this one, which `was_refused` over TCP or challenged.
-    pub(crate) fn renewed(self, env: &NodeContextWithTime<'_>, to: &Flow, request: &[u8], was_refused: bool) -> Self {
+    pub(crate) fn for_replacement_request(
+        self,
+        context: &NodeContextWithTime<'_>,
+        to: &Flow,
+        request: &[u8],
+        was_refused: bool,
+    ) -> Self {
         let is_retry = self.is_retry || was_refused;
-        let stage = match self.applies(env, to, request) {
+        let stage = match self.may_use_tcp_for(context, to, request) {
             false if self.stage == RequestTransportStage::Fixed => RequestTransportStage::Fixed,
             false => RequestTransportStage::Small,
-            true if !is_retry && env.settings.tcp_support.tries_tcp(to.remote) => RequestTransportStage::SentTcp,
+            true if !is_retry && context.settings.tcp_support.tries_tcp(to.remote) => RequestTransportStage::SentTcp,
             true => RequestTransportStage::SentUdp,
         };
         Self { stage, is_retry, ..Self::default() }
     }
 
     /// Whether a request to the same recipient is large and may use TCP.
-    pub(crate) fn applies(self, env: &NodeContextWithTime<'_>, to: &Flow, request: &[u8]) -> bool {
+    pub(crate) fn may_use_tcp_for(self, context: &NodeContextWithTime<'_>, to: &Flow, request: &[u8]) -> bool {
         request.len() > MAX_UDP_REQUEST_BYTES
             && self.stage != RequestTransportStage::Fixed
             && is_own_udp(to)
-            && env.locals.at(Transport::Tcp, to.local).is_some()
+            && context.locals.find_by_bound_address(Transport::Tcp, to.local).is_some()
     }
 
     /// Whether the peer has responded to the TCP copy.
-    pub(crate) fn is_tcp(self) -> bool {
+    pub(crate) fn has_settled_on_tcp(self) -> bool {
         self.stage == RequestTransportStage::AnsweredTcp
     }
 
@@ -94,33 +100,44 @@ impl RequestTransportHistory {
     }
 
     /// The state for a separate transaction of the other copy.
-    pub(crate) fn of_duplicate(self) -> Self {
+    pub(crate) fn for_duplicate_transaction(self) -> Self {
         Self {
-            stage: if self.is_tcp() { RequestTransportStage::AnsweredUdp } else { RequestTransportStage::AnsweredTcp },
+            stage: if self.has_settled_on_tcp() {
+                RequestTransportStage::AnsweredUdp
+            } else {
+                RequestTransportStage::AnsweredTcp
+            },
             is_settled: true,
             ..self
         }
     }
 
     /// The effect that sends the request for the first time, or the ACK of its failure response.
-    pub(crate) fn send(self, outline: OutgoingMessageSummary, bytes: Bytes, to: Flow, mark: u32) -> Effect {
+    pub(crate) fn build_send_effect(
+        self,
+        summary: OutgoingMessageSummary,
+        bytes: Bytes,
+        to: Flow,
+        mark: u32,
+    ) -> Effect {
         if matches!(self.stage, RequestTransportStage::SentTcp | RequestTransportStage::AnsweredTcp) {
-            return tcp_copy(outline, &bytes, to, mark);
+            return tcp_copy(summary, &bytes, to, mark);
         }
-        Effect::Send { bytes, to, mark, outline }
+        Effect::Send { bytes, to, mark, outline: summary }
     }
 
     /// Notes a retransmission over UDP, and returns whether to send a TCP copy with it.
-    pub(crate) fn retransmits(&mut self, to: &Flow) -> bool {
+    pub(crate) fn note_udp_retransmission(&mut self, to: &Flow) -> bool {
         let before = self.stage;
         if matches!(before, RequestTransportStage::SentTcp | RequestTransportStage::SentUdp) {
-            (self.stage, self.is_doubled) = (RequestTransportStage::SentBoth, true);
+            self.stage = RequestTransportStage::SentBoth;
+            self.is_doubled = true;
         }
         before == RequestTransportStage::SentUdp && is_own_udp(to)
     }
 
     /// Notes that the TCP copy could not be sent, and returns whether to send the request over UDP now.
-    pub(crate) fn tcp_failed(&mut self) -> bool {
+    pub(crate) fn on_tcp_failure(&mut self) -> bool {
         let is_unsent = self.stage == RequestTransportStage::SentTcp;
         if is_unsent {
             self.stage = RequestTransportStage::SentBoth;
@@ -129,7 +146,7 @@ impl RequestTransportHistory {
     }
 
     /// Learns from a response. Returns `false` if it belongs to the second copy, which the peer treats separately.
-    pub(crate) fn on_response(&mut self, env: &NodeContextWithTime<'_>, to: &Flow, response: &Message) -> bool {
+    pub(crate) fn on_response(&mut self, context: &NodeContextWithTime<'_>, to: &Flow, response: &Message) -> bool {
         if matches!(self.stage, RequestTransportStage::Fixed | RequestTransportStage::Small) {
             return true;
         }
@@ -137,7 +154,11 @@ impl RequestTransportHistory {
         let over_tcp = is_over_tcp(response);
         let answered = if over_tcp { RequestTransportStage::AnsweredTcp } else { RequestTransportStage::AnsweredUdp };
         let is_other = !self.is_undecided() && self.stage != answered;
-        if is_other && (self.is_settled || matches!(code, 100 | 482) || may_concern_transport(code)) {
+        if is_other
+            && (self.is_settled
+                || matches!(code, status::TRYING | status::LOOP_DETECTED)
+                || may_concern_transport(code))
+        {
             return false;
         }
         self.is_settled |= code > 100;
@@ -146,22 +167,22 @@ impl RequestTransportHistory {
         let is_conclusive =
             if over_tcp || self.is_retry { is_accepted } else { before == RequestTransportStage::SentBoth };
         if is_conclusive {
-            env.settings.tcp_support.accepted(to.remote, over_tcp);
+            context.settings.tcp_support.note_accepted_transport(to.remote, over_tcp);
         }
         true
     }
 
     /// Whether to repeat the request over UDP after this final status, because a peer may recognise the trunk only on
     /// its configured transport. A peer that has accepted TCP is taken at its word, unless the request `is_vital`.
-    pub(crate) fn is_refused(self, env: &NodeContextWithTime<'_>, to: &Flow, code: u16, is_vital: bool) -> bool {
+    pub(crate) fn is_refused(self, context: &NodeContextWithTime<'_>, to: &Flow, code: u16, is_vital: bool) -> bool {
         if self.stage != RequestTransportStage::AnsweredTcp || self.is_retry || !may_concern_transport(code) {
             return false;
         }
-        let support = &env.settings.tcp_support;
+        let support = &context.settings.tcp_support;
         let is_proven = support.has_accepted_tcp(to.remote);
         // The peer may have been reconfigured, so a second refusal in a row is checked. Wrong numbers are too common.
-        if is_proven && code != 404 {
-            support.forget(to.remote);
+        if is_proven && code != status::NOT_FOUND {
+            support.forget_peer(to.remote);
         }
         is_vital || !is_proven
     }
@@ -169,7 +190,14 @@ impl RequestTransportHistory {
 
 /// Whether peers give this status to a request from a trunk that they do not know on TCP.
 const fn may_concern_transport(code: u16) -> bool {
-    matches!(code, 401 | 403 | 404 | 407 | 481)
+    matches!(
+        code,
+        status::UNAUTHORIZED
+            | status::FORBIDDEN
+            | status::NOT_FOUND
+            | status::PROXY_AUTHENTICATION_REQUIRED
+            | status::CALL_DOES_NOT_EXIST
+    )
 }
 
 /// Whether a response is to a request that was sent over TCP.
@@ -182,9 +210,9 @@ fn is_own_udp(flow: &Flow) -> bool {
 }
 
 /// The effect that sends a request for the UDP flow `to` over TCP, between the same addresses.
-pub(crate) fn tcp_copy(outline: OutgoingMessageSummary, request: &[u8], to: Flow, mark: u32) -> Effect {
+pub(crate) fn tcp_copy(summary: OutgoingMessageSummary, request: &[u8], to: Flow, mark: u32) -> Effect {
     let (bytes, to) = over_tcp(request, to);
-    Effect::Send { bytes, to, mark: mark | TCP_COPY_SEND_FLAG, outline }
+    Effect::Send { bytes, to, mark: mark | TCP_COPY_SEND_FLAG, outline: summary }
 }
 
 /// Converts a request and its flow from UDP to TCP.

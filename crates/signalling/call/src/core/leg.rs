@@ -25,22 +25,22 @@ pub(crate) struct Leg {
     pub(crate) flow: Flow,
     /// The flow to the party through the call's previous node, kept as a fallback until the party has responded to this
     /// node.
-    pub(crate) previous: Option<Box<Flow>>,
+    pub(crate) previous_node_flow: Option<Box<Flow>>,
     /// The peer is behind NAT, so `flow` follows the source address of its messages instead of its Contact.
-    pub(crate) pinned: bool,
+    pub(crate) is_behind_nat: bool,
     pub(crate) timer: Option<SessionTimer>,
     /// When the session timer started.
     pub(crate) timer_since: Instant,
     /// Whether the peer allows UPDATE (RFC 3311).
-    pub(crate) updates: bool,
+    pub(crate) allows_update: bool,
     /// The number of consecutive unanswered session refreshes.
-    pub(crate) unanswered: u8,
+    pub(crate) unanswered_refreshes: u8,
     /// The attempt that created the leg: 0 for the caller, and [`REPLACES_ATTEMPT_NUMBER`] for a party that joined through Replaces.
     pub(crate) attempt: u32,
     /// The trunk or SIP user that joined through Replaces, or has left. Any other is found by `attempt`.
-    pub(crate) guest: Option<Box<TrunkOrUser>>,
+    pub(crate) joined_party: Option<Box<TrunkOrUser>>,
     /// The peer has sent BYE, but the call continues because its transfer is in progress.
-    pub(crate) gone: bool,
+    pub(crate) has_hung_up: bool,
     pub(crate) negotiation: Negotiation,
     /// The other party has changed the session at the relay, and this one has not been offered the change.
     pub(crate) is_outdated: bool,
@@ -50,33 +50,33 @@ impl Leg {
     /// Creates the leg for a dialog established by `message`, received on `flow`. `roams`: the peer is authenticated by
     /// digest, not by address.
     pub(crate) fn new(dialog: Dialog, flow: Flow, roams: bool, message: &Message, locals: &LocalListeners) -> Self {
-        let updates = message.lists(Name::Allow, Method::Update.token());
-        let mut leg = Self { updates, ..Self::of_dialog((dialog, flow, roams)) };
-        leg.aim(&flow, via_of(message), locals);
+        let allows_update = message.lists(Name::Allow, Method::Update.token());
+        let mut leg = Self { allows_update, ..Self::from_dialog((dialog, flow, roams)) };
+        leg.set_flow_to_next_hop(&flow, via_of(message), locals);
         leg
     }
 
     /// The leg of a dialog whose flow, and whether that is pinned, is already known.
-    pub(crate) fn of_dialog((dialog, flow, pinned): (Dialog, Flow, bool)) -> Self {
+    pub(crate) fn from_dialog((dialog, flow, is_behind_nat): (Dialog, Flow, bool)) -> Self {
         Self {
             dialog,
             flow,
-            previous: None,
-            pinned,
+            previous_node_flow: None,
+            is_behind_nat,
             timer: None,
             timer_since: Instant::default(),
-            updates: false,
-            unanswered: 0,
+            allows_update: false,
+            unanswered_refreshes: 0,
             attempt: 0,
-            guest: None,
-            gone: false,
+            joined_party: None,
+            has_hung_up: false,
             negotiation: Negotiation::Idle,
             is_outdated: false,
         }
     }
 
     /// The confirmed leg of a party that joins with this INVITE, which is answered with our `tag`.
-    pub(crate) fn of_guest(
+    pub(crate) fn from_joining_invite(
         invite: &Message,
         tag: &str,
         flow: Flow,
@@ -86,7 +86,7 @@ impl Leg {
         let mut dialog = Dialog::uas(invite, tag)?;
         dialog.confirm_as_uas();
         let leg = Self::new(dialog, flow, invite.has(Name::Authorization), invite, locals);
-        Some(Self { attempt: REPLACES_ATTEMPT_NUMBER, guest: source.map(Box::new), ..leg })
+        Some(Self { attempt: REPLACES_ATTEMPT_NUMBER, joined_party: source.map(Box::new), ..leg })
     }
 
     /// Whether the party is a player or a stream of ours, to which no SIP message is sent.
@@ -95,84 +95,88 @@ impl Leg {
     }
 
     /// Starts or clears the session timer.
-    pub(crate) fn start_timer(&mut self, now: Instant, timer: Option<SessionTimer>) {
+    pub(crate) fn start_session_timer(&mut self, now: Instant, timer: Option<SessionTimer>) {
         self.timer = timer;
         self.timer_since = now;
     }
 
     /// Updates the remote target and allowed methods from a 2xx to our request.
-    pub(crate) fn refresh(&mut self, answer: &Message, locals: &LocalListeners) {
-        self.note_allowed(answer);
-        if self.dialog.refresh_target(answer) && !self.pinned {
+    pub(crate) fn refresh_remote_target(&mut self, answer: &Message, locals: &LocalListeners) {
+        self.note_allowed_methods(answer);
+        if self.dialog.refresh_target(answer) && !self.is_behind_nat {
             let heard = self.flow;
-            self.aim(&heard, None, locals);
+            self.set_flow_to_next_hop(&heard, None, locals);
         }
     }
 
     /// Confirms the leg's dialog with `answer`, the 2xx to our initial INVITE. `heard` is the flow that the INVITE was
     /// sent on.
-    pub(crate) fn confirm(&mut self, answer: &Message, heard: &Flow, locals: &LocalListeners) {
-        self.note_allowed(answer);
+    pub(crate) fn confirm_dialog(&mut self, answer: &Message, heard: &Flow, locals: &LocalListeners) {
+        self.note_allowed_methods(answer);
         self.dialog.confirm_as_uac(answer);
-        if !self.pinned {
-            self.aim(heard, None, locals);
+        if !self.is_behind_nat {
+            self.set_flow_to_next_hop(heard, None, locals);
         }
     }
 
     /// Updates the leg from an incoming request. A peer that changed networks signals it with INVITE or UPDATE. For a
     /// peer behind NAT, any request updates the address.
-    pub(crate) fn hear(&mut self, request: &Message, flow: &Flow, locals: &LocalListeners) {
+    pub(crate) fn update_from_request(&mut self, request: &Message, flow: &Flow, locals: &LocalListeners) {
         if !matches!(
             request.method(),
             Method::Invite | Method::Update | Method::Refer | Method::Subscribe | Method::Notify
         ) {
-            if self.pinned {
+            if self.is_behind_nat {
                 self.flow = *flow;
             }
             return;
         }
-        self.note_allowed(request);
+        self.note_allowed_methods(request);
         self.dialog.refresh_target(request);
-        self.aim(flow, via_of(request), locals);
+        self.set_flow_to_next_hop(flow, via_of(request), locals);
     }
 
-    fn note_allowed(&mut self, message: &Message) {
+    fn note_allowed_methods(&mut self, message: &Message) {
         if message.get(Name::Allow).is_some() {
-            self.updates = message.lists(Name::Allow, Method::Update.token());
+            self.allows_update = message.lists(Name::Allow, Method::Update.token());
         }
     }
 
-    /// Adapts the leg after a takeover: skips the CSeq numbers that earlier owners may have used, plus `spare`, and
+    /// Adapts the leg after a takeover: skips the CSeq numbers that earlier owners may have used, plus `sequence_gap`, and
     /// sends further requests from this node. A flow through another node's socket is unaffected by the takeover and
     /// stays in use. `returns` means that the party reconnects by itself.
-    pub(crate) fn take_over(&mut self, locals: &LocalListeners, spare: u32, returns: bool) {
-        self.dialog.take_over(spare);
+    pub(crate) fn take_over(&mut self, locals: &LocalListeners, sequence_gap: u32, returns: bool) {
+        self.dialog.take_over(sequence_gap);
         if self.flow.edge != 0 || self.flow.is_between_calls() {
             return;
         }
         // Keep the lost connection's remote address: it distinguishes the party's old registration from its next one.
-        let remote = if returns && self.takes_no_connection() { self.flow.remote } else { self.reachable_at() };
-        self.flow = locals.flow_like(&self.flow, remote);
+        let remote = if returns && self.transport_forbids_new_connection() {
+            self.flow.remote
+        } else {
+            self.address_for_other_nodes()
+        };
+        self.flow = locals.replace_flow(&self.flow, remote);
     }
 
     /// A flow directly from this node to the party, bypassing the node that holds the leg's socket. `None` if the party
     /// cannot be reached that way.
     pub(crate) fn direct_flow(&self, locals: &LocalListeners, is_certified: bool) -> Option<Flow> {
-        let remote = self.listens_at();
+        let remote = self.listening_address();
         let is_reachable =
             self.accepts_connections(is_certified) && !AddressScope::hides(remote.ip(), self.flow.remote.ip());
-        is_reachable.then(|| locals.flow_like(&self.flow, remote))
+        is_reachable.then(|| locals.replace_flow(&self.flow, remote))
     }
 
     /// Whether the transport lets another node open a flow to the party. Over TLS the name in the party's certificate
     /// must be known.
     pub(crate) fn accepts_connections(&self, is_certified: bool) -> bool {
-        !self.takes_no_connection() || (is_certified && self.flow.transport == Transport::Tls)
+        !self.transport_forbids_new_connection() || (is_certified && self.flow.transport == Transport::Tls)
     }
 
     /// Whether the leg's transport keeps us from opening a new connection to the party. A WebRTC client does not
     /// listen, and a phone has no TLS server certificate, although a proxy in the route set may have one.
-    fn takes_no_connection(&self) -> bool {
+    fn transport_forbids_new_connection(&self) -> bool {
         match self.flow.transport {
             Transport::Udp | Transport::Tcp => false,
             Transport::Tls => self.dialog.route_set().next().is_none(),
@@ -182,18 +186,18 @@ impl Leg {
 
     /// Whether the party is unreachable until it reconnects: it has no connection to us, and we cannot open one. Always
     /// `false` for WebSocket, where the transport reports a missing connection itself.
-    pub(crate) fn is_away(&self) -> bool {
+    pub(crate) fn awaits_reconnection(&self) -> bool {
         let has_way = self.flow.connection != 0 || self.flow.edge != 0 || self.flow.transport.is_web();
-        !has_way && self.takes_no_connection()
+        !has_way && self.transport_forbids_new_connection()
     }
 
     /// The address at which another node reaches the party. UDP keeps the old remote address. A new connection goes to
     /// the dialog's next hop, if that is an IP address.
-    pub(crate) fn reachable_at(&self) -> SocketAddr {
-        if self.flow.edge == 0 { self.listens_at() } else { self.flow.remote }
+    pub(crate) fn address_for_other_nodes(&self) -> SocketAddr {
+        if self.flow.edge == 0 { self.listening_address() } else { self.flow.remote }
     }
 
-    fn listens_at(&self) -> SocketAddr {
+    fn listening_address(&self) -> SocketAddr {
         let transport = self.flow.transport;
         if !transport.is_reliable() {
             return self.flow.remote;
@@ -205,9 +209,10 @@ impl Leg {
     /// Sets the leg's flow so that requests go to the dialog's next hop (RFC 3261 §12.2.1.1). Falls back to `heard`,
     /// the flow that the peer's message arrived on, if the hop is a host name (not resolved here) or behind NAT. An
     /// existing connection to the hop's host is used while it lasts; after that a new one is opened to the hop.
-    pub(crate) fn aim(&mut self, heard: &Flow, via: Option<IpAddr>, locals: &LocalListeners) {
+    pub(crate) fn set_flow_to_next_hop(&mut self, heard: &Flow, via: Option<IpAddr>, locals: &LocalListeners) {
         if heard.is_between_calls() {
-            (self.flow, self.pinned) = (*heard, true);
+            self.flow = *heard;
+            self.is_behind_nat = true;
             return;
         }
         let hop = Uri::parse(self.dialog.next_hop()).and_then(|uri| address_of(&uri, heard.transport));
@@ -215,15 +220,15 @@ impl Leg {
             self.flow = *heard;
             return;
         };
-        self.pinned = is_natted(remote.ip(), heard.remote.ip(), via, self.pinned);
-        if self.pinned {
+        self.is_behind_nat = is_natted(remote.ip(), heard.remote.ip(), via, self.is_behind_nat);
+        if self.is_behind_nat {
             self.flow = *heard;
         } else if transport == heard.transport && remote.is_ipv4() == heard.local.is_ipv4() {
             let connection = if remote.ip() == heard.remote.ip() { heard.connection } else { 0 };
             self.flow = Flow { remote, connection, ..*heard };
         } else {
             self.flow = locals
-                .beside(heard.local.ip(), transport, remote)
+                .find_sibling_listener(heard.local.ip(), transport, remote)
                 .map_or(*heard, |local| Flow::new(transport, local.bound, remote));
         }
     }
@@ -243,7 +248,7 @@ fn address_of(uri: &Uri<'_>, usual: Transport) -> Option<(Transport, SocketAddr)
 
 /// The address that a request's sender advertises in its Via.
 fn via_of(message: &Message) -> Option<IpAddr> {
-    message.top_via().filter(|_| message.is_request()).and_then(|via| sip::uri::host_ip(via.host))
+    if message.is_request() { message.top_via().and_then(|via| sip::uri::host_ip(via.host)) } else { None }
 }
 
 /// Whether a peer appears to be behind NAT, so that it must be reached at its source address (`heard`) instead of the
@@ -259,7 +264,7 @@ fn is_natted(hop: IpAddr, heard: IpAddr, via: Option<IpAddr>, roams: bool) -> bo
 pub(crate) struct LegPair {
     pub(crate) legs: [Leg; 2],
     /// The SDP from the callee's provisional response.
-    pub(crate) early: Option<Bytes>,
+    pub(crate) early_sdp: Option<Bytes>,
     /// The attempt that created this pair of dialogs.
     pub(crate) attempt: u32,
     /// The INVITE transaction that created this pair of dialogs; 0 once it is no longer relevant.
@@ -279,7 +284,7 @@ impl LegPair {
     pub(crate) const fn new(legs: [Leg; 2], attempt: u32, invite: u32) -> Self {
         Self {
             legs,
-            early: None,
+            early_sdp: None,
             attempt,
             invite,
             is_announced: false,
@@ -291,13 +296,13 @@ impl LegPair {
 
     /// Stores the callee's SDP from an exchange after its early answer.
     pub(crate) fn replace_early_sdp(&mut self, sdp: Bytes) {
-        self.early = Some(sdp);
+        self.early_sdp = Some(sdp);
         self.has_early_update = true;
     }
 
     /// The callee's SDP that applies after its `response` to the INVITE.
-    pub(crate) fn sdp_after(&self, response: &Message) -> Option<Bytes> {
-        if self.has_early_update { self.early.clone() } else { response.sdp() }
+    pub(crate) fn callee_sdp_after_response(&self, response: &Message) -> Option<Bytes> {
+        if self.has_early_update { self.early_sdp.clone() } else { response.sdp() }
     }
 
     pub(crate) fn leg(&self, side: MediaSide) -> &Leg {
@@ -348,8 +353,12 @@ mod tests {
         let heard = heard.parse::<SocketAddr>().expect("an address");
         let via = sip::uri::host_ip(via);
         let mut leg = leg(Transport::Udp, "192.0.2.1:5060", contact, 0, false);
-        leg.pinned = roams;
-        leg.aim(&Flow::new(Transport::Udp, "198.51.100.1:5060".parse().expect("an address"), heard), via, &here());
+        leg.is_behind_nat = roams;
+        leg.set_flow_to_next_hop(
+            &Flow::new(Transport::Udp, "198.51.100.1:5060".parse().expect("an address"), heard),
+            via,
+            &here(),
+        );
         leg.flow.remote.to_string()
     }
 
@@ -396,15 +405,15 @@ mod tests {
             ("sips:a@192.0.2.1:5071;transport=tcp", Transport::Tls),
         ] {
             let leg = leg(Transport::Tls, "192.0.2.1:40000", contact, 0, false);
-            let way = (leg.flow.transport, leg.flow.remote.to_string(), leg.flow.connection);
-            assert_eq!(way, (expected, "192.0.2.1:5071".into(), 7), "{contact}");
+            let key_exchange = (leg.flow.transport, leg.flow.remote.to_string(), leg.flow.connection);
+            assert_eq!(key_exchange, (expected, "192.0.2.1:5071".into(), 7), "{contact}");
         }
         let browser = leg(Transport::Wss, "192.0.2.1:40000", "sip:a@192.0.2.1:443;transport=ws", 0, false);
         assert_eq!((browser.flow.transport, browser.flow.connection), (Transport::Wss, 7));
     }
 
     fn moved(mut leg: Leg) -> (String, String, u64, u64) {
-        let promised = leg.reachable_at();
+        let promised = leg.address_for_other_nodes();
         leg.take_over(&here(), 0, false);
         assert_eq!(promised, leg.flow.remote, "what the pace goes by is where it goes");
         (leg.flow.local.to_string(), leg.flow.remote.to_string(), leg.flow.connection, leg.flow.edge)
@@ -434,9 +443,9 @@ mod tests {
         let moved = |transport, returns| {
             let mut leg = leg(transport, "192.0.2.1:40000", "sip:a@192.0.2.1:5070", 0, false);
             leg.flow.remote = "192.0.2.1:40000".parse().expect("an address");
-            assert!(!leg.is_away(), "{transport:?}: it has a connection");
+            assert!(!leg.awaits_reconnection(), "{transport:?}: it has a connection");
             leg.take_over(&here(), 0, returns);
-            (leg.flow.remote.port(), leg.is_away())
+            (leg.flow.remote.port(), leg.awaits_reconnection())
         };
         assert_eq!(moved(Transport::Tls, true), (40000, true), "a phone");
         assert_eq!(moved(Transport::Wss, true), (40000, false), "a browser, of which the transport tells");

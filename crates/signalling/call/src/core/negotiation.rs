@@ -86,7 +86,7 @@ impl Negotiation {
     }
 
     /// The transaction of the exchange in progress.
-    pub(crate) const fn transaction(self) -> Option<u32> {
+    pub(crate) const fn active_transaction(self) -> Option<u32> {
         match self {
             Self::PartyRequest { transaction } | Self::OwnRequest { transaction } | Self::Previewed { transaction } => {
                 Some(transaction)
@@ -101,9 +101,9 @@ impl Negotiation {
     }
 
     /// Applies an event. One that concerns another transaction, such as a rejected request, changes nothing.
-    pub(crate) fn apply(&mut self, event: NegotiationEvent) {
+    pub(crate) fn apply_event(&mut self, event: NegotiationEvent) {
         use NegotiationEvent as Event;
-        let open = self.transaction();
+        let open = self.active_transaction();
         *self = match (*self, event) {
             (_, Event::RequestReceived { transaction }) => Self::PartyRequest { transaction },
             (_, Event::RequestSent { transaction }) => Self::OwnRequest { transaction },
@@ -136,7 +136,7 @@ mod tests {
     fn after(events: &[NegotiationEvent]) -> (Admission, bool) {
         let mut negotiation = Negotiation::default();
         for event in events {
-            negotiation.apply(*event);
+            negotiation.apply_event(*event);
         }
         (negotiation.admit_request(9), negotiation.is_idle())
     }

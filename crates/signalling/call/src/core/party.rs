@@ -7,7 +7,9 @@ use super::CommonState;
 use super::leg::Leg;
 use crate::context::NodeContextWithTime;
 use crate::effect::MediaSide;
-use crate::identity::asserted::{assert_identity, escaped, host_of, name_before, phone_mark};
+use crate::identity::asserted::{
+    assert_identity, escape_user_part, format_display_name, host_of, user_phone_parameter,
+};
 use crate::identity::numbers;
 use crate::identity::source::TrunkOrUser;
 use schema::PeerNumberNotation;
@@ -40,8 +42,8 @@ pub(crate) struct PartyIdentity {
 
 impl PartyIdentity {
     /// The party on `side` of the call.
-    pub(crate) fn on(core: &CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> Self {
-        core.leg(side).and_then(|leg| Self::of_leg(core, env, leg)).unwrap_or_default()
+    pub(crate) fn of_side(core: &CommonState, context: &NodeContextWithTime<'_>, side: MediaSide) -> Self {
+        core.leg(side).and_then(|leg| Self::of_leg(core, context, leg)).unwrap_or_default()
     }
 
     /// A party of which nothing may be shown.
@@ -49,23 +51,25 @@ impl PartyIdentity {
         Self { is_withheld: true, ..Self::default() }
     }
 
-    fn of_leg(core: &CommonState, env: &NodeContextWithTime<'_>, leg: &Leg) -> Option<Self> {
+    fn of_leg(core: &CommonState, context: &NodeContextWithTime<'_>, leg: &Leg) -> Option<Self> {
         if leg.flow.is_between_calls() && !leg.is_local() {
-            return Self::of_link(leg);
+            return Self::of_linked_call(leg);
         }
-        let (caller, source, is_caller) = (core.caller.as_deref()?, core.source_of(leg)?, leg.attempt == 0);
-        let is_withheld = is_caller && caller.hidden;
-        let payer = core.resources.payers().iter().find(|it| it.attempt == leg.attempt);
+        let caller = core.caller.as_deref()?;
+        let source = core.party_of_leg(leg)?;
+        let is_caller = leg.attempt == 0;
+        let is_withheld = is_caller && caller.requests_privacy;
+        let payer = core.resources.leg_payers().iter().find(|it| it.attempt == leg.attempt);
         let dialled_by = match payer {
-            _ if leg.guest.is_some() => source.account(),
+            _ if leg.joined_party.is_some() => source.account_name(),
             Some(payer) => payer.bill_to.account.clone(),
-            None => caller.source.account(),
+            None => caller.source.account_name(),
         };
         let mut party = Self {
-            account: source.account().to_string(),
+            account: source.account_name().to_string(),
             user: source.user_name().unwrap_or_default().to_string(),
             is_withheld,
-            is_customer: source.trunk().is_some_and(|trunk| trunk.is_local_party()) || source.dials_through_us(),
+            is_customer: source.trunk().is_some_and(|trunk| trunk.is_local_party()) || source.is_customer(),
             dialled_by: (!is_caller).then(|| dialled_by.to_string()),
             ..Self::default()
         };
@@ -74,33 +78,33 @@ impl PartyIdentity {
             _ if is_withheld => return Some(party),
             _ if is_caller => caller.caller_in.to_string(),
             TrunkOrUser::User(user) => user.login().to_owned(),
-            TrunkOrUser::Trunk(_) if leg.guest.is_some() => address.parsed_uri()?.number()?,
+            TrunkOrUser::Trunk(_) if leg.joined_party.is_some() => address.parsed_uri()?.number()?,
             TrunkOrUser::Trunk(trunk) if *trunk.name == *schema::Trunk::BRIDGE_NAME => return None,
-            TrunkOrUser::Trunk(_) => return Some(Self { number: called_number(core, env, leg)?, ..party }),
+            TrunkOrUser::Trunk(_) => return Some(Self { number: called_number(core, context, leg)?, ..party }),
         };
         let presented = IncomingCallerIdentity {
             from: &from,
-            notation: numbers::notation(env, &source),
+            notation: numbers::notation_of_party(context, &source),
             ..IncomingCallerIdentity::default()
         };
-        let identity = of_origin(env.view, source.origin(), &presented);
+        let identity = of_origin(context.view, source.to_routing_origin(), &presented);
         if address.display.len() <= MAX_DISPLAY_NAME_BYTES && identity.shows(&address.display_text()) {
             address.display.clone_into(&mut party.name);
         }
         party.extension = identity.extension.map(String::from).or_else(|| identity.from.clone()).unwrap_or_default();
-        party.number = identity.from.filter(|from| !is_user_name(source.origin(), from)).unwrap_or_default();
+        party.number = identity.from.filter(|from| !is_user_name(source.to_routing_origin(), from)).unwrap_or_default();
         Some(party)
     }
 
     /// Whether the linked call on `leg` describes its party. One on an earlier release does not.
-    pub(crate) fn is_described(leg: &Leg) -> bool {
+    pub(crate) fn is_described_by_linked_call(leg: &Leg) -> bool {
         Uri::parse(leg.dialog.remote_target()).is_some_and(|contact| contact.params.has("account"))
     }
 
     /// The party that the linked call on `leg` has described.
-    pub(crate) fn of_link(leg: &Leg) -> Option<Self> {
+    pub(crate) fn of_linked_call(leg: &Leg) -> Option<Self> {
         let contact = Uri::parse(leg.dialog.remote_target())?;
-        if !Self::is_described(leg) {
+        if !Self::is_described_by_linked_call(leg) {
             let number = NameAddr::parse(leg.dialog.remote())?.parsed_uri()?.number()?;
             return (!is_anonymous(&number)).then(|| Self { number, ..Self::default() });
         }
@@ -141,19 +145,20 @@ impl PartyIdentity {
     }
 
     /// Its public number, if `account` may know it.
-    pub(crate) fn number_for(&self, account: &str) -> Option<&str> {
-        let is_known = self.is_of(account) || self.dialled_by.as_ref().is_none_or(|dialler| dialler == account);
+    pub(crate) fn public_number_for_account(&self, account: &str) -> Option<&str> {
+        let is_known =
+            self.belongs_to_account(account) || self.dialled_by.as_ref().is_none_or(|dialler| dialler == account);
         (is_known && !self.number.is_empty()).then_some(&self.number)
     }
 
     /// What the phones of `account` show for it.
-    pub(crate) fn shown_to(&self, account: &str) -> Option<&str> {
-        (self.is_of(account) && !self.extension.is_empty())
+    pub(crate) fn number_shown_to_account(&self, account: &str) -> Option<&str> {
+        (self.belongs_to_account(account) && !self.extension.is_empty())
             .then_some(&*self.extension)
-            .or_else(|| self.number_for(account))
+            .or_else(|| self.public_number_for_account(account))
     }
 
-    pub(crate) fn is_of(&self, account: &str) -> bool {
+    pub(crate) fn belongs_to_account(&self, account: &str) -> bool {
         !account.is_empty() && self.account == account
     }
 
@@ -166,25 +171,25 @@ impl PartyIdentity {
     /// the party itself, whatever the payer may present outside.
     pub(crate) fn caller_id(
         &self,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         payer: &TrunkOrUser,
         number: &str,
         notation: PeerNumberNotation,
     ) -> OutgoingCallerIdentity {
         let presented = IncomingCallerIdentity { from: number, asserted: None, privacy: self.is_withheld, notation };
         OutgoingCallerIdentity {
-            extension: self.shown_to(&payer.account()).map(Box::from),
-            ..of_origin(env.view, payer.origin(), &presented)
+            extension: self.number_shown_to_account(&payer.account_name()).map(Box::from),
+            ..of_origin(context.view, payer.to_routing_origin(), &presented)
         }
     }
 }
 
 /// A called party's number, converted back from the notation in its dialog's remote address.
-pub(crate) fn called_number(core: &CommonState, env: &NodeContextWithTime<'_>, leg: &Leg) -> Option<String> {
+pub(crate) fn called_number(core: &CommonState, context: &NodeContextWithTime<'_>, leg: &Leg) -> Option<String> {
     let number = NameAddr::parse(leg.dialog.remote())?.parsed_uri()?.number()?;
     let target = core.resources.acquired_target(leg.attempt);
     let prefix = target.and_then(|target| Some(&*target.trunk()?.egress.as_ref()?.tech_prefix)).unwrap_or("");
-    let notation = target.map(|target| env.view.notation(target.as_origin())).unwrap_or_default();
+    let notation = target.map(|target| context.view.notation(target.as_origin())).unwrap_or_default();
     Some(trunk::translate::sent(&number, prefix, &notation))
 }
 
@@ -196,21 +201,27 @@ pub(crate) struct ConnectedIdentity {
 
 impl ConnectedIdentity {
     /// The identity of the party on `leg`; `None` unless the party on `to` is a SIP user that may know it.
-    pub(crate) fn new(core: &CommonState, env: &NodeContextWithTime<'_>, leg: &Leg, to: MediaSide) -> Option<Self> {
-        let reader = core.party(to).filter(|reader| reader.trunk().is_none() && !leg.is_local())?;
-        let (party, notation) = (PartyIdentity::of_leg(core, env, leg)?, numbers::notation(env, &reader));
+    pub(crate) fn new(core: &CommonState, context: &NodeContextWithTime<'_>, leg: &Leg, to: MediaSide) -> Option<Self> {
+        let reader = core.party_on_side(to).filter(|reader| reader.trunk().is_none() && !leg.is_local())?;
+        let party = PartyIdentity::of_leg(core, context, leg)?;
+        let notation = numbers::notation_of_party(context, &reader);
         if party.is_withheld {
             return Some(Self { address: "\"Anonymous\" <sip:anonymous@anonymous.invalid>".to_owned(), notation });
         }
-        let number = trunk::translate::caller(party.shown_to(&reader.account())?, &notation);
-        let name = name_before(if notation.is_nameless { "" } else { &party.name });
-        let here = env.locals.advertised(&core.leg(to)?.flow);
-        let address = format!("{name}<sip:{}@{}{}>", escaped(&number), host_of(&here), phone_mark(&number));
+        let number = trunk::translate::caller(party.number_shown_to_account(&reader.account_name())?, &notation);
+        let name = format_display_name(if notation.is_nameless { "" } else { &party.name });
+        let own_address = context.locals.advertised_address(&core.leg(to)?.flow);
+        let address = format!(
+            "{name}<sip:{}@{}{}>",
+            escape_user_part(&number),
+            host_of(&own_address),
+            user_phone_parameter(&number)
+        );
         Some(Self { address, notation })
     }
 
     /// `role` is `calling` in a request and `called` in a response.
-    pub(crate) fn write(&self, builder: &mut MessageBuilder, role: &str) {
+    pub(crate) fn write_headers(&self, builder: &mut MessageBuilder, role: &str) {
         assert_identity(builder, &self.notation, &self.address, role, false);
     }
 }

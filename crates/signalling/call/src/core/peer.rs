@@ -16,30 +16,32 @@ pub(crate) const OPTION_PRECONDITION: &str = "precondition";
 
 impl CommonState {
     /// The trunk of the party on one side, in an early or confirmed dialog.
-    pub(crate) fn trunk_at(&self, side: MediaSide) -> Option<&Arc<Trunk>> {
-        match self.paths.first() {
+    pub(crate) fn trunk_on_side(&self, side: MediaSide) -> Option<&Arc<Trunk>> {
+        match self.leg_pairs.first() {
             Some(path) => self.trunk_of(path.leg(side)),
-            None => self.caller.as_ref().filter(|_| side == MediaSide::A)?.source.trunk(),
+            None if side == MediaSide::A => self.caller.as_ref()?.source.trunk(),
+            None => None,
         }
     }
 
     /// A leg's party, if it was that party which sent the INVITE.
-    pub(super) fn sender_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a TrunkOrUser> {
-        if leg.attempt == 0 { Some(&self.caller.as_ref()?.source) } else { leg.guest.as_deref() }
+    pub(super) fn party_that_sent_invite<'a>(&'a self, leg: &'a Leg) -> Option<&'a TrunkOrUser> {
+        if leg.attempt == 0 { Some(&self.caller.as_ref()?.source) } else { leg.joined_party.as_deref() }
     }
 
     pub(crate) fn trunk_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a Arc<Trunk>> {
-        self.sender_of(leg).map_or_else(|| self.resources.acquired_target(leg.attempt)?.trunk(), TrunkOrUser::trunk)
+        self.party_that_sent_invite(leg)
+            .map_or_else(|| self.resources.acquired_target(leg.attempt)?.trunk(), TrunkOrUser::trunk)
     }
 
     /// The credentials for answering digest challenges from a leg's peer.
     pub(crate) fn credentials_for(&self, leg: &Leg) -> Option<Box<OutgoingDigestState>> {
-        OutgoingDigestState::of(self.trunk_of(leg))
+        OutgoingDigestState::for_trunk(self.trunk_of(leg))
     }
 
     /// Our Allow header for the party on one side.
-    pub(crate) fn allow(&self, side: MediaSide) -> &'static str {
-        capabilities::allow(self.trunk_at(side))
+    pub(crate) fn allow_header_for(&self, side: MediaSide) -> &'static str {
+        capabilities::allow_header(self.trunk_on_side(side))
     }
 
     /// [`is_prack_per_leg`] for this call's caller.
@@ -49,18 +51,18 @@ impl CommonState {
 
     /// [`makes_offer`] for this call's caller and callee.
     pub(crate) fn has_made_offer(&self) -> bool {
-        self.caller.as_ref().is_some_and(|caller| makes_offer(caller, self.trunk_at(MediaSide::B)))
+        self.caller.as_ref().is_some_and(|caller| makes_offer(caller, self.trunk_on_side(MediaSide::B)))
     }
 
     /// Whether the party on one side must not get an INVITE without SDP.
     pub(crate) fn needs_offer(&self, side: MediaSide) -> bool {
-        needs_offer(self.trunk_at(side))
+        needs_offer(self.trunk_on_side(side))
     }
 
     /// The body of an INVITE or UPDATE, with a hold signalled as the party on one side needs it. Its answer is then
     /// `a=inactive`, which is also a valid answer to the other party's `a=sendonly` (RFC 3264 §6.1).
-    pub(crate) fn offer_to<'b>(&self, side: MediaSide, body: &'b [u8]) -> Cow<'b, [u8]> {
-        if self.trunk_at(side).is_none_or(|trunk| trunk.hold == Hold::Pass) {
+    pub(crate) fn adapt_offer_for_party<'b>(&self, side: MediaSide, body: &'b [u8]) -> Cow<'b, [u8]> {
+        if self.trunk_on_side(side).is_none_or(|trunk| trunk.hold == Hold::Pass) {
             return Cow::Borrowed(body);
         }
         let lines = body.split_inclusive(|byte| *byte == b'\n');
@@ -88,7 +90,8 @@ pub(crate) fn prack_of(trunk: Option<&Arc<Trunk>>) -> Prack {
 /// goes ahead without them.
 pub(crate) fn wants_preconditions(caller: &Caller) -> bool {
     let is_local = caller.source.trunk().is_some_and(|trunk| trunk.preconditions == Some(Preconditions::Local));
-    (caller.required.contains(&OPTION_PRECONDITION) || (is_local && caller.options.contains(&OPTION_PRECONDITION)))
+    (caller.required_option_tags.contains(&OPTION_PRECONDITION)
+        || (is_local && caller.supported_option_tags.contains(&OPTION_PRECONDITION)))
         && !caller.is_late_offer
 }
 
@@ -100,7 +103,7 @@ pub(crate) fn suppresses_early_media(caller: &Caller, callee: Option<&Arc<Trunk>
 /// Whether this callee's trunk keeps early media from the caller. An emergency caller must hear every announcement.
 pub(crate) fn forbids_early_media(caller: &Caller, callee: Option<&Arc<Trunk>>) -> bool {
     let egress = callee.and_then(|trunk| trunk.egress.as_ref());
-    !caller.emergency && egress.is_some_and(|egress| egress.early_media == EarlyMedia::Suppress)
+    !caller.is_emergency && egress.is_some_and(|egress| egress.early_media == EarlyMedia::Suppress)
 }
 
 /// Whether each leg acknowledges provisional responses on its own. The caller cannot acknowledge an SDP answer that is

@@ -31,10 +31,10 @@ pub(crate) struct TransferReinvite {
     pub(crate) at: Option<Instant>,
     pub(crate) tries: u8,
     /// The other party was already re-invited, and this re-INVITE carries its answer.
-    pub(crate) answers: bool,
+    pub(crate) carries_answer: bool,
     /// The parties have no media without this re-INVITE. If this is `false` and the re-INVITE fails, the call continues
     /// unchanged.
-    pub(crate) vital: bool,
+    pub(crate) is_required: bool,
     /// The party's audio works without this re-INVITE, so it may reject the offer, but it must respond. Not
     /// checkpointed.
     pub(crate) may_be_rejected: bool,
@@ -55,8 +55,8 @@ impl TransferReinvite {
             side,
             at: Some(at),
             tries: 0,
-            answers: false,
-            vital: true,
+            carries_answer: false,
+            is_required: true,
             may_be_rejected: false,
             former_codec: None,
             asks_for_offer: false,
@@ -65,14 +65,14 @@ impl TransferReinvite {
     }
 
     /// An optional re-INVITE, which reports that the other party changed its address or the media that it accepts.
-    pub(crate) const fn news(side: MediaSide, at: Instant) -> Self {
-        Self { vital: false, ..Self::new(side, at) }
+    pub(crate) const fn optional_update(side: MediaSide, at: Instant) -> Self {
+        Self { is_required: false, ..Self::new(side, at) }
     }
 
     /// Creates the follow-up re-INVITE that carries the SDP answer to this re-INVITE to the other party. There is at
     /// most one follow-up.
-    pub(crate) const fn back(self, at: Instant) -> Self {
-        Self { answers: true, ..Self::news(self.side.other(), at) }
+    pub(crate) const fn follow_up_with_answer(self, at: Instant) -> Self {
+        Self { carries_answer: true, ..Self::optional_update(self.side.other(), at) }
     }
 }
 
@@ -102,34 +102,34 @@ pub(crate) enum TransferCodecStage {
 #[derive(Clone, Debug)]
 pub(crate) struct Transfer {
     /// The side of the party that is replaced.
-    pub(crate) by: MediaSide,
+    pub(crate) replaced_side: MediaSide,
     /// That party's request; `None` if a program or an action has chosen the target.
     pub(crate) refer: Option<Arc<Message>>,
     pub(crate) subscription: Option<ReferSubscription>,
     /// The new party is ringing, or has been.
-    pub(crate) rings: bool,
+    pub(crate) has_rung: bool,
     /// Not checkpointed.
     pub(crate) codecs: TransferCodecStage,
     /// The relay's ports, if they have been changed or configured for the new party.
     pub(crate) ports: Option<RelayStreamAddresses>,
     /// The new party's SDP, while the remaining party hears its early media.
-    pub(crate) early: Option<Bytes>,
+    pub(crate) early_sdp: Option<Bytes>,
 }
 
 impl Transfer {
     pub(crate) fn new(
-        by: MediaSide,
+        replaced_side: MediaSide,
         refer: Option<Arc<Message>>,
         subscription: Option<ReferSubscription>,
     ) -> Box<Self> {
         Box::new(Self {
-            by,
+            replaced_side,
             refer,
             subscription,
-            rings: false,
+            has_rung: false,
             codecs: TransferCodecStage::Known,
             ports: None,
-            early: None,
+            early_sdp: None,
         })
     }
 }
@@ -142,19 +142,19 @@ pub(crate) struct IncomingReplacesInvite {
     /// The leg of its sender, which has no `guest` if that is another call of ours.
     pub(crate) leg: Leg,
     /// The settings to return to if it fails, once it has been forwarded.
-    pub(crate) former: Option<Media>,
+    pub(crate) former_media: Option<Media>,
     /// The recording to add if it succeeds.
     pub(crate) recording: Option<Recording>,
     pub(crate) accepted: Option<ReplacesAnswer>,
 }
 
-/// The 2xx to an INVITE with Replaces, which waits until its sender has joined ([`crate::dialog::local::respond`]).
+/// The 2xx to an INVITE with Replaces, which waits until its sender has joined ([`crate::dialog::local::send_response`]).
 #[derive(Clone, Debug)]
 pub(crate) struct ReplacesAnswer {
     pub(crate) request: IncomingRequest,
-    pub(crate) passed: Option<Message>,
+    pub(crate) forwarded_response: Option<Message>,
     pub(crate) sdp: Option<Bytes>,
-    pub(crate) late: Option<u32>,
+    pub(crate) late_offer_transaction: Option<u32>,
 }
 
 /// The implicit subscription of a REFER: the side that receives the NOTIFYs, and the last status sent.
@@ -163,5 +163,5 @@ pub(crate) struct ReferSubscription {
     pub(crate) side: MediaSide,
     /// The REFER's CSeq number, which distinguishes several REFERs in one dialog.
     pub(crate) id: u32,
-    pub(crate) notified: u16,
+    pub(crate) notified_status: u16,
 }

@@ -25,7 +25,7 @@ struct PoolLists {
 
 impl HeldPools {
     /// Records that an attempt, or the [`CALLER`], needs a pool.
-    pub(crate) fn add(&mut self, attempt: u32, pool: Name) {
+    pub(crate) fn add_pool(&mut self, attempt: u32, pool: Name) {
         let legs = &mut self.0.get_or_insert_default().legs;
         let entry = (attempt, pool);
         if !legs.contains(&entry) {
@@ -34,18 +34,18 @@ impl HeldPools {
     }
 
     /// All pools, possibly repeated.
-    pub(crate) fn names(&self) -> impl Iterator<Item = &Name> {
+    pub(crate) fn pool_names(&self) -> impl Iterator<Item = &Name> {
         self.0.iter().flat_map(|lists| &lists.legs).map(|(_, pool)| pool)
     }
 
     /// The pools that an attempt and the caller need.
-    pub(crate) fn names_for(&self, attempt: u32) -> impl Iterator<Item = &Name> {
+    pub(crate) fn pool_names_for_attempt(&self, attempt: u32) -> impl Iterator<Item = &Name> {
         let legs = self.0.iter().flat_map(|lists| &lists.legs);
         legs.filter(move |(holder, _)| [attempt, CALLER].contains(holder)).map(|(_, pool)| pool)
     }
 
     /// Keeps the pools of an answered attempt until the call ends, as its charges are. Only a line leaves with its leg.
-    pub(crate) fn keep_answered(&mut self, attempt: u32) {
+    pub(crate) fn keep_pools_of_answered_attempt(&mut self, attempt: u32) {
         let Some(lists) = &mut self.0 else { return };
         for (holder, pool) in &mut lists.legs {
             if *holder == attempt && !matches!(PoolKind::parse(pool), Some((PoolKind::Line, _))) {

@@ -40,15 +40,15 @@ impl CommonState {
     /// Whether the call's transfer is the dialling of a menu, queue or stream. It can be cancelled at any time, because
     /// the program dials again from its position.
     pub(crate) fn is_program_dialling(&self) -> bool {
-        self.change.transfer.as_ref().is_some_and(|it| it.refer.is_none() && self.program(it.by).is_some())
-            && !self.has_transfer_action()
+        self.change.transfer.as_ref().is_some_and(|it| it.refer.is_none() && self.program(it.replaced_side).is_some())
+            && !self.is_transfer_by_api_action()
             && !self.has_emergency_service()
     }
 
     /// Leaves the queue or room on `side`, if there is one. `agent` has taken the caller.
-    pub(crate) fn end_visit(&mut self, side: MediaSide, agent: Option<&str>) {
+    pub(crate) fn leave_queue_or_room(&mut self, side: MediaSide, agent: Option<&str>) {
         if let Some((visit, attempt)) = self.program_mut(side).and_then(|it| Some((it.visit.take()?, it.attempt))) {
-            self.out.push_back(visit.farewell(self.id, attempt, agent));
+            self.effects.push_back(visit.build_last_report(self.id, attempt, agent));
         }
     }
 

@@ -32,60 +32,72 @@ const MAX_FLOWS_PER_REQUEST: usize = 8;
 
 impl CommonState {
     /// The SIP user or registered trunk on one side, which the registrar can locate. `None` for a gateway.
-    pub(crate) fn registrant(&self, path: usize, side: MediaSide) -> Option<TrunkOrUser> {
-        let leg = self.paths.get(path).map(|path| path.leg(side)).filter(|leg| !leg.flow.is_between_calls())?;
+    pub(crate) fn registered_party(&self, path: usize, side: MediaSide) -> Option<TrunkOrUser> {
+        let leg = self.leg_pairs.get(path).map(|path| path.leg(side)).filter(|leg| !leg.flow.is_between_calls())?;
         // The early dialogs of a group or a transfer belong to other parties.
-        self.paths.first().filter(|first| first.leg(side).attempt == leg.attempt)?;
+        self.leg_pairs.first().filter(|first| first.leg(side).attempt == leg.attempt)?;
         let is_gateway = matches!(self.resources.acquired_target(leg.attempt), Some(AttemptTarget::Trunk(_)));
-        self.party(side).filter(|party| leg.flow.transport.is_web() || (party.registers() && !is_gateway))
+        self.party_on_side(side)
+            .filter(|party| leg.flow.transport.is_web() || (party.registers_with_us() && !is_gateway))
     }
 
     /// Whether the party on `side` has a known TLS certificate name, so that any node can open a TLS connection to it.
-    pub(crate) fn is_certified(&self, side: MediaSide) -> bool {
-        self.party(side).is_some_and(|party| party.is_certified())
+    pub(crate) fn has_certificate_name(&self, side: MediaSide) -> bool {
+        self.party_on_side(side).is_some_and(|party| party.has_certificate_name())
     }
 
     /// The flow over any connection that the TLS party on `side` opens to this node, if its address alone identifies
     /// it. Such a peer rarely has a certificate that this node could verify when connecting to it.
     pub(crate) fn inbound_flow(&self, side: MediaSide, locals: &LocalListeners) -> Option<Flow> {
         let flow = self.leg(side).map(|leg| leg.flow).filter(|flow| flow.transport == Transport::Tls)?;
-        self.party(side).filter(|party| party.is_identified_by(flow.remote.ip()))?;
-        Some(Flow { connection: Flow::ANY_CONNECTION, ..locals.flow_like(&flow, flow.remote) })
+        self.party_on_side(side).filter(|party| party.is_identified_by(flow.remote.ip()))?;
+        Some(Flow { connection: Flow::ANY_CONNECTION, ..locals.replace_flow(&flow, flow.remote) })
     }
 
     /// Prepares a new in-dialog request to be resent over alternative flows if it gets no response, unless the leg's
-    /// flow is the only one to its party.
-    pub(crate) fn prepare_recovery(&self, env: &NodeContextWithTime<'_>, path: usize, client: &mut ClientTransaction) {
-        let (side, now, timers) = (client.side, env.now.mono, &env.settings.timers);
-        let Some(leg) = self.paths.get(path).map(|path| path.leg(side)) else { return };
-        let party = self.registrant(path, side);
-        let mut fallbacks: SmallVec<[Flow; 1]> = leg.previous.as_deref().copied().into_iter().collect();
+    /// flow is the only one to its party. Extends its timeout if the party may be cut off.
+    pub(crate) fn prepare_flow_recovery(
+        &self,
+        context: &NodeContextWithTime<'_>,
+        path: usize,
+        client: &mut ClientTransaction,
+    ) {
+        let side = client.side;
+        let now = context.now.mono;
+        let timers = &context.settings.timers;
+        let Some(leg) = self.leg_pairs.get(path).map(|path| path.leg(side)) else { return };
+        let party = self.registered_party(path, side);
+        let mut fallbacks: SmallVec<[Flow; 1]> = leg.previous_node_flow.as_deref().copied().into_iter().collect();
         let mut reconnects = party.is_some();
         if leg.flow.edge != 0 && !leg.flow.is_between_calls() {
-            let is_certified = self.is_certified(side);
-            fallbacks.extend(leg.direct_flow(env.locals, is_certified));
+            let is_certified = self.has_certificate_name(side);
+            fallbacks.extend(leg.direct_flow(context.locals, is_certified));
             // A trunk that is authenticated by its address alone is identified by any connection from that address.
-            let owns_address = |it: TrunkOrUser| !it.roams() && !it.is_unverified_at(leg.flow.remote.ip());
-            let is_by_address = party.is_none() && !is_certified && self.party(side).is_some_and(owns_address);
+            let owns_address =
+                |it: TrunkOrUser| !it.may_use_any_address() && !it.is_unverified_at(leg.flow.remote.ip());
+            let is_by_address = party.is_none() && !is_certified && self.party_on_side(side).is_some_and(owns_address);
             if is_by_address && leg.flow.transport.is_reliable() {
                 fallbacks.push(Flow { connection: Flow::ANY_CONNECTION, ..leg.flow });
                 reconnects = true;
             }
         }
         let has_moved = path == 0 && (self.takeover.count > 0 || leg.flow.edge != 0);
-        if has_moved && let Some(inbound) = self.inbound_flow(side, env.locals) {
+        if has_moved && let Some(inbound) = self.inbound_flow(side, context.locals) {
             fallbacks.push(inbound);
             reconnects = true;
         }
-        if party.is_none() && fallbacks.is_empty() {
+        // A carrier that misses its BYE goes on charging, so the BYE must outlast a partition.
+        let is_bye_in_partition = client.method == Method::Bye && self.takeover.is_in_partition;
+        if party.is_none() && fallbacks.is_empty() && !is_bye_in_partition {
             return;
         }
-        // Only the loss or restart of a node justifies a longer wait. Otherwise silence means that the party is gone.
-        let may_be_cut_off = reconnects && (self.takeover.count > 0 || leg.flow.edge != 0);
-        let timeout = absence(client.purpose).filter(|_| may_be_cut_off).unwrap_or_default().max(timers.give_up());
-        client.prolong(timeout.saturating_sub(timers.give_up()));
+        // Only the loss of a node or of a link justifies a longer wait. Otherwise silence means that the party is gone.
+        let may_be_cut_off = is_bye_in_partition || reconnects && (self.takeover.count > 0 || leg.flow.edge != 0);
+        let reconnection = if may_be_cut_off { reconnection_timeout(client.purpose) } else { None };
+        let timeout = reconnection.unwrap_or_default().max(timers.give_up());
+        client.extend_timeout(timeout.saturating_sub(timers.give_up()));
         // Retry sooner during a takeover, because the party may have no audio until it responds.
-        let first = if leg.previous.is_some() { timers.t1() } else { FLOW_RECOVERY_INTERVAL_BOUNDS[0] };
+        let first = if leg.previous_node_flow.is_some() { timers.t1() } else { FLOW_RECOVERY_INTERVAL_BOUNDS[0] };
         client.recovery = Some(Box::new(FlowRecovery {
             party,
             fallbacks,
@@ -99,23 +111,27 @@ impl CommonState {
 
     /// Resends unanswered requests over their alternative flows when due, and keeps watching the registrar for their
     /// parties.
-    pub(crate) fn recover_due(&mut self, now: Instant) {
+    pub(crate) fn resend_overdue_requests(&mut self, now: Instant) {
         let is_due = |client: &ClientTransaction| client.recovery.as_ref().is_some_and(|recovery| recovery.due <= now);
         let due: SmallVec<[u32; 2]> =
-            self.tx.clients.iter().filter(|client| is_due(client)).map(|client| client.id).collect();
+            self.transactions.clients.iter().filter(|client| is_due(client)).map(|client| client.id).collect();
         for mark in due {
-            self.send_copies(now, mark);
-            self.seek(now, mark);
+            self.send_over_fallback_flows(now, mark);
+            self.watch_for_reregistration(now, mark);
         }
     }
 
-    fn send_copies(&mut self, now: Instant, mark: u32) {
-        let Some(client) = self.tx.client(mark) else { return };
-        let Some(request) = client.sent().filter(|_| client.is_calling() && client.is_needed()) else {
+    fn send_over_fallback_flows(&mut self, now: Instant, mark: u32) {
+        let Some(client) = self.transactions.client_by_id(mark) else { return };
+        let is_unanswered = client.is_calling() && client.awaits_final_response();
+        let unanswered_request = if is_unanswered { client.sent_request() } else { None };
+        let Some(request) = unanswered_request else {
             client.recovery = None;
             return;
         };
-        let (current, outline, is_invite) = (client.to, client.outline, client.method == Method::Invite);
+        let current = client.to;
+        let summary = client.summary;
+        let is_invite = client.method == Method::Invite;
         let Some(recovery) = client.recovery.as_deref_mut() else { return };
         let waited = now.since(recovery.began);
         recovery.due = now + (waited / 4).clamp(FLOW_RECOVERY_INTERVAL_BOUNDS[0], FLOW_RECOVERY_INTERVAL_BOUNDS[1]);
@@ -131,15 +147,15 @@ impl CommonState {
         flows.extend(recovery.next_fallback());
         for flow in flows {
             // No send mark, so that a copy that cannot be sent does not fail the transaction.
-            self.send(outline, request.clone(), flow, 0);
+            self.send_message(summary, request.clone(), flow, 0);
         }
     }
 
     /// Starts watching the registrar for a new registration by the recipient of the request with ID `mark`. Returns
     /// `false` if the recipient does not register.
-    pub(crate) fn seek(&mut self, now: Instant, mark: u32) -> bool {
-        let Some(client) = self.tx.client(mark) else { return false };
-        let Some((request, recovery)) = client.sent().zip(client.recovery.as_deref_mut()) else { return false };
+    pub(crate) fn watch_for_reregistration(&mut self, now: Instant, mark: u32) -> bool {
+        let Some(client) = self.transactions.client_by_id(mark) else { return false };
+        let Some((request, recovery)) = client.sent_request().zip(client.recovery.as_deref_mut()) else { return false };
         let party = match &recovery.party {
             Some(TrunkOrUser::User(user)) => AttemptTarget::User(user.clone()),
             Some(TrunkOrUser::Trunk(trunk)) => AttemptTarget::Registered(trunk.clone()),
@@ -150,8 +166,10 @@ impl CommonState {
         }
         let Ok(request) = Message::parse(request) else { return false };
         recovery.searches_until = now + REGISTRAR_WATCH_TIME;
-        let (contact, tried, waited) = (request.uri().into(), recovery.tried.to_vec(), now.since(recovery.began));
-        self.out.push_back(Effect::AwaitReconnect(Box::new(UnresponsiveRegisteredParty {
+        let contact = request.uri().into();
+        let tried = recovery.tried.to_vec();
+        let waited = now.since(recovery.began);
+        self.effects.push_back(Effect::AwaitReconnect(Box::new(UnresponsiveRegisteredParty {
             mark,
             party,
             contact,
@@ -164,46 +182,52 @@ impl CommonState {
 
     /// Handles a request that the transport could not send. Returns whether the request may still reach its party over
     /// another flow.
-    pub(crate) fn recover_unsent(&mut self, now: Instant, mark: u32) -> bool {
-        let Some(client) = self.tx.client(mark) else { return false };
+    pub(crate) fn recover_unsent_request(&mut self, now: Instant, mark: u32) -> bool {
+        let Some(client) = self.transactions.client_by_id(mark) else { return false };
         let failed = client.to;
         let Some(recovery) = client.recovery.as_deref_mut() else { return false };
         if let Some(flow) = recovery.next_fallback() {
-            self.resend_over(mark, flow);
+            self.resend_over_flow(mark, flow);
             return true;
         }
         // A UDP send error on this node does not suggest that the party will register again.
         let may_return = failed.transport.is_reliable() || failed.edge != 0;
         let awaits_connection = recovery.tried.iter().any(|flow| flow.connection == Flow::ANY_CONNECTION);
-        awaits_connection || (may_return && self.seek(now, mark))
+        awaits_connection || (may_return && self.watch_for_reregistration(now, mark))
     }
 
     /// Resends the unanswered request with ID `mark` over `flow`, a new flow on which its recipient has just registered
     /// or sent a request.
-    pub(crate) fn on_return(&mut self, mark: u32, flow: Flow) {
-        let Some(recovery) = self.tx.client(mark).and_then(|client| client.recovery.as_deref_mut()) else { return };
+    pub(crate) fn on_party_reregistered(&mut self, mark: u32, flow: Flow) {
+        let Some(recovery) = self.transactions.client_by_id(mark).and_then(|client| client.recovery.as_deref_mut())
+        else {
+            return;
+        };
         recovery.searches_until = Instant::ORIGIN;
         if recovery.tried.contains(&flow) || recovery.tried.len() >= MAX_FLOWS_PER_REQUEST {
             return;
         }
         recovery.tried.push(flow);
-        self.resend_over(mark, flow);
+        self.resend_over_flow(mark, flow);
         // Keep sending to this source address, regardless of the party's Contact.
-        let Some(side) = self.tx.client(mark).map(|client| client.side) else { return };
-        let legs = self.paths.iter_mut().map(|path| path.leg_mut(side));
-        legs.filter(|leg| leg.flow == flow).for_each(|leg| leg.pinned = true);
+        let Some(side) = self.transactions.client_by_id(mark).map(|client| client.side) else { return };
+        let legs = self.leg_pairs.iter_mut().map(|path| path.leg_mut(side));
+        legs.filter(|leg| leg.flow == flow).for_each(|leg| leg.is_behind_nat = true);
     }
 
     /// Redirects pending requests to the new flow after the party on one side has sent a request over it.
-    pub(crate) fn on_moved(&mut self, side: MediaSide, flow: Flow) {
-        let waiting = self.tx.clients.iter().filter(|client| client.side == side && client.recovery.is_some());
+    pub(crate) fn on_party_moved(&mut self, side: MediaSide, flow: Flow) {
+        let waiting =
+            self.transactions.clients.iter().filter(|client| client.side == side && client.recovery.is_some());
         let waiting: SmallVec<[u32; 2]> = waiting.map(|client| client.id).collect();
-        waiting.into_iter().for_each(|mark| self.on_return(mark, flow));
+        waiting.into_iter().for_each(|mark| self.on_party_reregistered(mark, flow));
     }
 
     /// Ends flow recovery when a request gets its first response, over `heard`. The leg keeps the flow that worked.
-    pub(crate) fn end_recovery(&mut self, mark: u32, heard: &Flow) {
-        let Some(recovery) = self.tx.client(mark).and_then(|client| client.recovery.take()) else { return };
+    pub(crate) fn end_flow_recovery(&mut self, mark: u32, heard: &Flow) {
+        let Some(recovery) = self.transactions.client_by_id(mark).and_then(|client| client.recovery.take()) else {
+            return;
+        };
         if recovery.tried.len() == 1 {
             return;
         }
@@ -217,28 +241,31 @@ impl CommonState {
         }
     }
 
-    fn resend_over(&mut self, mark: u32, flow: Flow) {
-        let Some(client) = self.tx.client(mark).filter(|client| client.is_calling()) else { return };
-        let Some(request) = client.sent() else { return };
-        let outline = client.outline;
+    fn resend_over_flow(&mut self, mark: u32, flow: Flow) {
+        let Some(client) = self.transactions.client_by_id(mark).filter(|client| client.is_calling()) else { return };
+        let Some(request) = client.sent_request() else { return };
+        let summary = client.summary;
         self.switch_flow(mark, flow);
-        self.send(outline, request, flow, mark);
+        self.send_message(summary, request, flow, mark);
     }
 
     /// Moves a request to another flow, together with its leg and the responses that its party still waits for.
     fn switch_flow(&mut self, mark: u32, flow: Flow) {
-        let Some(client) = self.tx.client(mark).filter(|client| client.to != flow) else { return };
-        let (former, side) = (std::mem::replace(&mut client.to, flow), client.side);
-        for leg in self.paths.iter_mut().map(|path| path.leg_mut(side)).filter(|leg| leg.flow == former) {
+        let Some(client) = self.transactions.client_by_id(mark).filter(|client| client.to != flow) else { return };
+        let former = std::mem::replace(&mut client.to, flow);
+        let side = client.side;
+        for leg in self.leg_pairs.iter_mut().map(|path| path.leg_mut(side)).filter(|leg| leg.flow == former) {
             leg.flow = flow;
-            leg.previous.take_if(|previous| **previous == flow);
+            leg.previous_node_flow.take_if(|previous| **previous == flow);
         }
         // Ignore the port, which may differ between the party's Via and Contact.
-        let host = |way: &Flow| (way.transport, way.remote.ip(), way.connection, way.edge);
-        let is_lost = |way: &Flow| host(way) == host(&former);
-        let servers = self.tx.servers.iter_mut().filter(|server| server.side == side && is_lost(&server.to));
+        let host = |key_exchange: &Flow| {
+            (key_exchange.transport, key_exchange.remote.ip(), key_exchange.connection, key_exchange.edge)
+        };
+        let is_lost = |key_exchange: &Flow| host(key_exchange) == host(&former);
+        let servers = self.transactions.servers.iter_mut().filter(|server| server.side == side && is_lost(&server.to));
         servers.for_each(|server| server.to = flow);
-        let answers = self.tx.answers.iter_mut().filter(|answer| answer.side == side && is_lost(&answer.to));
+        let answers = self.transactions.answers.iter_mut().filter(|answer| answer.side == side && is_lost(&answer.to));
         answers.for_each(|answer| answer.to = flow);
         if let Some(caller) = self.caller.as_mut().filter(|caller| side == MediaSide::A && is_lost(&caller.flow)) {
             caller.flow = flow;
@@ -248,7 +275,7 @@ impl CommonState {
 
 /// How long a request may wait for its party to reconnect. `None` if it must time out as usual, for example because the
 /// other party waits for its result.
-fn absence(purpose: RequestPurpose) -> Option<Duration> {
+fn reconnection_timeout(purpose: RequestPurpose) -> Option<Duration> {
     let is_vital = matches!(purpose, RequestPurpose::AfterTakeover(_) | RequestPurpose::Refresh(_));
     if purpose == RequestPurpose::FireAndForget {
         Some(BYE_RECONNECT_TIMEOUT)

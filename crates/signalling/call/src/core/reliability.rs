@@ -28,7 +28,8 @@ const MAX_QUEUED_100REL_RESPONSES: usize = 8;
 pub(crate) fn is_offered(core: &CommonState, caller: &Caller, attempt: &CallAttempt) -> bool {
     let callee = attempt.plan.target.trunk();
     // Towards the members of a ring-all group and the target of a transfer, we acknowledge in place of the caller.
-    let is_absorbed = core.setup.invite.is_none() || (attempt.is_parallel && caller.options.contains(&OPTION_100REL));
+    let is_absorbed =
+        core.setup.invite.is_none() || (attempt.is_parallel && caller.supported_option_tags.contains(&OPTION_100REL));
     let stands_in = is_absorbed && !is_prack_per_leg(caller, callee);
     (stands_in || prack_of(callee) == Prack::Local) && (has_offer(core) || makes_offer(caller, callee))
 }
@@ -39,9 +40,17 @@ pub(crate) fn has_offer(core: &CommonState) -> bool {
 }
 
 /// Whether the caller wants reliable responses from us, when the legs are separate.
-pub(crate) fn is_wanted(caller: &Caller) -> bool {
+pub(crate) fn is_wanted_by_caller(caller: &Caller) -> bool {
     let is_local = prack_of(caller.source.trunk()) == Prack::Local || wants_preconditions(caller);
-    caller.required.contains(&OPTION_100REL) || (is_local && caller.options.contains(&OPTION_100REL))
+    caller.required_option_tags.contains(&OPTION_100REL)
+        || (is_local && caller.supported_option_tags.contains(&OPTION_100REL))
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Retransmission {
+    at: Instant,
+    /// The time since the previous transmission.
+    interval: Duration,
 }
 
 /// Our own reliable provisional responses to the caller.
@@ -51,8 +60,8 @@ pub(crate) struct ReliableResponses {
     numbers: BTreeMap<Box<str>, u32>,
     /// Responses without a PRACK. Only the first has been sent (RFC 3262 §3).
     waiting: VecDeque<QueuedReliableResponse>,
-    /// When the first response is next retransmitted, and the interval before that.
-    resend: Option<(Instant, Duration)>,
+    /// The next retransmission of the first response.
+    resend: Option<Retransmission>,
     /// Our tag in the last dialog in which a response has carried an offer.
     pub(crate) offered_in: Option<Box<str>>,
     /// Until when the callee's 2xx waits for the caller to meet its preconditions.
@@ -62,7 +71,7 @@ pub(crate) struct ReliableResponses {
 impl ReliableResponses {
     /// When [`on_timer`] is due.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.resend.map(|(at, _)| at).into_iter().chain(self.reserves_until).min()
+        self.resend.map(|resend| resend.at).into_iter().chain(self.reserves_until).min()
     }
 }
 
@@ -77,37 +86,41 @@ struct QueuedReliableResponse {
 
 /// Sends the PRACK for the callee's reliable response. Returns `false` for a retransmission or a response out of
 /// order, which must be ignored (RFC 3262 §4).
-pub(crate) fn acknowledge(
+pub(crate) fn send_prack(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     (path, side): (usize, MediaSide),
     response: &Message,
 ) -> bool {
     let rseq = response.get(Name::RSeq).and_then(|rseq| rseq.parse::<u32>().ok());
     let (Some(rseq), Some(cseq)) = (rseq, response.cseq()) else { return true };
-    let last = &mut core.paths[path].rseq;
+    let last = &mut core.leg_pairs[path].rseq;
     if *last != 0 && last.checked_add(1) != Some(rseq) {
         return false;
     }
     *last = rseq;
-    let request =
-        OutgoingDialogRequest { path, ..OutgoingDialogRequest::new(env, "PRACK", RequestPurpose::FireAndForget, b"") };
-    core.request(env, side, request, |builder| builder.add(Name::RAck, format_args!("{rseq} {} INVITE", cseq.number)));
+    let request = OutgoingDialogRequest {
+        path,
+        ..OutgoingDialogRequest::new(context, "PRACK", RequestPurpose::FireAndForget, b"")
+    };
+    core.send_dialog_request(context, side, request, |builder| {
+        builder.add(Name::RAck, format_args!("{rseq} {} INVITE", cseq.number))
+    });
     true
 }
 
 /// Sends the caller a provisional response with our `tag`, which `finish` completes. One that `is_reliable` waits until
 /// the earlier ones are acknowledged.
-pub(crate) fn send(
+pub(crate) fn send_provisional_response(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     (code, phrase): (u16, &[u8]),
     (tag, is_reliable): (&str, bool),
     finish: impl FnOnce(MessageBuilder) -> Bytes,
 ) {
-    let Some((server, mut reply)) = core.reply_to_caller(env, (code, phrase), tag) else { return };
+    let Some((server, mut reply)) = core.begin_response_to_caller(context, (code, phrase), tag) else { return };
     if !is_reliable {
-        return core.respond(env, server, code, finish(reply));
+        return core.send_response(context, server, code, finish(reply));
     }
     let own = core.setup.reliability.get_or_insert_default();
     if own.waiting.len() >= MAX_QUEUED_100REL_RESPONSES {
@@ -128,37 +141,42 @@ pub(crate) fn send(
         has_sdp,
     });
     if is_first {
-        transmit(core, env, env.settings.timers.t1());
+        transmit_first_response(core, context, context.settings.timers.t1());
     }
 }
 
-fn transmit(core: &mut CommonState, env: &NodeContextWithTime<'_>, interval: Duration) {
+fn transmit_first_response(core: &mut CommonState, context: &NodeContextWithTime<'_>, interval: Duration) {
     let (Some(own), Some(caller)) = (&mut core.setup.reliability, &core.caller) else { return };
-    own.resend = own.waiting.front().map(|_| (env.now.mono + interval, interval));
+    own.resend = own.waiting.front().map(|_| Retransmission { at: context.now.mono + interval, interval });
     if let Some(QueuedReliableResponse { code, bytes, .. }) = own.waiting.front().cloned() {
-        core.respond_as_is(env, caller.server, code, bytes);
+        core.send_response_without_rules(context, caller.server, code, bytes);
     }
 }
 
 /// Notes a request that may be the caller's PRACK.
-pub(crate) fn on_request(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &Message) {
-    let Some(own) = core.setup.reliability.as_mut().filter(|_| request.method() == Method::Prack) else { return };
+pub(crate) fn on_request(core: &mut CommonState, context: &NodeContextWithTime<'_>, request: &Message) {
+    let Some(own) = core.setup.reliability.as_mut() else { return };
+    if request.method() != Method::Prack {
+        return;
+    }
     let rseq = request.get(Name::RAck).and_then(RAck::parse).map(|rack| rack.rseq);
     if own.waiting.pop_front_if(|first| Some((first.rseq, &*first.tag)) == rseq.zip(request.to_tag())).is_some() {
-        transmit(core, env, env.settings.timers.t1());
+        transmit_first_response(core, context, context.settings.timers.t1());
     }
 }
 
 /// Retransmits with doubling intervals. After about 16 T1 the response is given up, and the call continues: RFC 3262
 /// §3 suggests rejecting it after 64 T1, but an answer that waits for the PRACK would be lost by then.
-pub(crate) fn on_timer(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+pub(crate) fn on_timer(core: &mut CommonState, context: &NodeContextWithTime<'_>) {
     let Some(own) = &mut core.setup.reliability else { return };
-    own.reserves_until.take_if(|until| *until <= env.now.mono);
-    let Some((_, interval)) = own.resend.filter(|(at, _)| *at <= env.now.mono) else { return };
-    if interval >= 8 * env.settings.timers.t1() {
+    own.reserves_until.take_if(|until| *until <= context.now.mono);
+    let Some(Retransmission { interval, .. }) = own.resend.filter(|resend| resend.at <= context.now.mono) else {
+        return;
+    };
+    if interval >= 8 * context.settings.timers.t1() {
         own.waiting.clear();
     }
-    transmit(core, env, 2 * interval);
+    transmit_first_response(core, context, 2 * interval);
 }
 
 /// Whether a response with SDP has no PRACK yet.

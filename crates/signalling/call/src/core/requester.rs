@@ -34,10 +34,10 @@ pub(crate) struct CdrPayerFields {
 }
 
 impl CdrPayerFields {
-    pub(crate) fn of(caller: &Caller) -> Self {
+    pub(crate) fn from_caller(caller: &Caller) -> Self {
         Self {
             trunk: caller.source.trunk_name(),
-            account: caller.source.account(),
+            account: caller.source.account_name(),
             caller_in: caller.caller_in.clone(),
             called_in: caller.called_in.clone(),
             lrn: caller.lrn.clone(),

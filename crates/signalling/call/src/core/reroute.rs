@@ -6,14 +6,14 @@ use std::net::SocketAddr;
 
 /// Returns a flow to the same remote address from a listener of this node. A flow through another node's socket, or
 /// between two calls, is returned unchanged.
-pub(crate) fn moved(flow: Flow, locals: &LocalListeners) -> Flow {
-    if flow.edge != 0 || flow.is_between_calls() { flow } else { locals.flow_like(&flow, flow.remote) }
+pub(crate) fn rebind_flow_to_this_node(flow: Flow, locals: &LocalListeners) -> Flow {
+    if flow.edge != 0 || flow.is_between_calls() { flow } else { locals.replace_flow(&flow, flow.remote) }
 }
 
 /// The flow for responses to an INVITE that another node received. If its connection is gone, a new one is opened to
 /// its source address, at the port in its Via (RFC 3261 §18.2.2).
-pub(crate) fn way_back(env: &NodeContextWithTime<'_>, flow: Flow, invite: &Message) -> Flow {
-    let mut flow = moved(flow, env.locals);
+pub(crate) fn response_flow_after_takeover(context: &NodeContextWithTime<'_>, flow: Flow, invite: &Message) -> Flow {
+    let mut flow = rebind_flow_to_this_node(flow, context.locals);
     if flow.transport.is_reliable()
         && flow.edge == 0
         && let Some(via) = invite.top_via()

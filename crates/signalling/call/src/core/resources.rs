@@ -11,26 +11,26 @@ use std::sync::Arc;
 
 /// The next hops of an attempt that holds its channels, CPS and credit, best first.
 ///
-/// An INVITE has no other source of an address, and only [`HeldResources::on_acquired`] fills this list, so a leg
+/// An INVITE has no other source of an address, and only [`HeldResources::on_egress_channel_result`] fills this list, so a leg
 /// cannot skip the gate.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GrantedHops(VecDeque<NextHop>);
 
 impl GrantedHops {
     /// Hops without a grant on this node: those in a checkpoint, or those of a preview, which sends nothing.
-    pub(crate) fn unchecked(hops: Vec<NextHop>) -> Self {
+    pub(crate) fn without_grant(hops: Vec<NextHop>) -> Self {
         Self(hops.into())
     }
 
     /// Replaces the first hop with the same phone's new address.
-    pub(crate) fn relocate(&mut self, hop: NextHop) {
+    pub(crate) fn replace_first_hop(&mut self, hop: NextHop) {
         if let Some(first) = self.0.front_mut() {
             *first = hop;
         }
     }
 
     /// Puts the registered contact at `address` first or, if a new connection has changed its port, those on its host.
-    pub(crate) fn prefer(&mut self, address: std::net::SocketAddr) {
+    pub(crate) fn prefer_contact_at(&mut self, address: std::net::SocketAddr) {
         let has_exact = self.0.iter().any(|hop| hop.remote == address);
         let is_preferred = |hop: &NextHop| {
             hop.flow.is_some() && (hop.remote == address || !has_exact && hop.remote.ip() == address.ip())
@@ -40,7 +40,7 @@ impl GrantedHops {
     }
 
     /// Removes and returns all hops but the first.
-    pub(crate) fn split_rest(&mut self) -> Self {
+    pub(crate) fn take_hops_after_first(&mut self) -> Self {
         Self(self.0.split_off(self.0.len().min(1)))
     }
 
@@ -67,6 +67,15 @@ pub(crate) struct LegPayers {
     pub(crate) is_answered: bool,
 }
 
+/// A request for an egress channel that has no result yet.
+#[derive(Clone, Debug)]
+struct EgressChannelRequest {
+    attempt: u32,
+    target: AttemptTarget,
+    /// The attempt has ended, so a channel that is still granted must be released.
+    is_unwanted: bool,
+}
+
 /// The resources held, and the pending requests that may still grant more.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HeldResources {
@@ -75,24 +84,24 @@ pub(crate) struct HeldResources {
     is_admitting: bool,
     payers: Box<[LegPayers]>,
     pub(crate) pools: HeldPools,
-    acquired: SmallVec<[(u32, AttemptTarget); 1]>,
-    anchored: bool,
-    /// The pending egress channel requests: attempt number, target, and whether the result is no longer wanted.
-    acquiring: SmallVec<[(u32, AttemptTarget, bool); 1]>,
-    anchoring: bool,
+    egress_channels: SmallVec<[(u32, AttemptTarget); 1]>,
+    has_relay_ports: bool,
+    egress_requests: SmallVec<[EgressChannelRequest; 1]>,
+    awaits_relay_ports: bool,
     /// The call has emitted `Effect::FreeMedia`, and the final media statistics have not arrived yet.
-    freeing: bool,
+    awaits_media_stats: bool,
 }
 
 impl HeldResources {
     /// Requests an ingress channel from the trunk or SIP user `from`.
-    pub(crate) fn admit(&mut self, out: &mut VecDeque<Effect>, from: AttemptTarget) {
-        (self.ingress, self.is_admitting) = (Some(from.clone()), true);
-        out.push_back(Effect::AcquireIngress { from });
+    pub(crate) fn request_ingress_channel(&mut self, effects: &mut VecDeque<Effect>, from: AttemptTarget) {
+        self.ingress = Some(from.clone());
+        self.is_admitting = true;
+        effects.push_back(Effect::AcquireIngress { from });
     }
 
     /// Records the result of the ingress channel request.
-    pub(crate) fn admitted(&mut self, granted: bool) {
+    pub(crate) fn on_ingress_channel_result(&mut self, granted: bool) {
         self.is_admitting = false;
         if !granted {
             self.ingress = None;
@@ -101,8 +110,8 @@ impl HeldResources {
     }
 
     /// Records the request for an egress channel. `bill_to` is absent for a leg that the caller has dialled.
-    pub(crate) fn await_egress(&mut self, attempt: u32, target: AttemptTarget, bill_to: Option<Arc<BillTo>>) {
-        self.acquiring.push((attempt, target, false));
+    pub(crate) fn note_egress_request(&mut self, attempt: u32, target: AttemptTarget, bill_to: Option<Arc<BillTo>>) {
+        self.egress_requests.push(EgressChannelRequest { attempt, target, is_unwanted: false });
         if let Some(bill_to) = bill_to {
             let earlier = std::mem::take(&mut self.payers).into_iter();
             self.payers = earlier.chain([LegPayers { attempt, bill_to, is_answered: false }]).collect();
@@ -110,8 +119,8 @@ impl HeldResources {
     }
 
     /// Keeps the payers and pools of an answered attempt until the call ends.
-    pub(crate) fn answered(&mut self, attempt: u32) {
-        self.pools.keep_answered(attempt);
+    pub(crate) fn keep_payers_of_answered_attempt(&mut self, attempt: u32) {
+        self.pools.keep_pools_of_answered_attempt(attempt);
         let Some(leg) = self.payers.iter_mut().find(|leg| leg.attempt == attempt) else { return };
         leg.is_answered = true;
         let new = leg.bill_to.clone();
@@ -122,7 +131,11 @@ impl HeldResources {
 
     /// Forgets the pools and payers of the attempts that have ended, except the payers that `keep` selects.
     fn prune_payers(&mut self, keep: impl Fn(&LegPayers) -> bool) {
-        let live = self.acquired.iter().map(|held| held.0).chain(self.acquiring.iter().map(|pending| pending.0));
+        let live = self
+            .egress_channels
+            .iter()
+            .map(|(attempt, _)| *attempt)
+            .chain(self.egress_requests.iter().map(|pending| pending.attempt));
         let mut payers = std::mem::take(&mut self.payers).into_vec();
         payers.retain(|leg| keep(leg) || live.clone().any(|attempt| attempt == leg.attempt));
         self.payers = payers.into();
@@ -130,163 +143,174 @@ impl HeldResources {
     }
 
     /// The payers of the forwarded and transferred legs.
-    pub(crate) fn payers(&self) -> &[LegPayers] {
+    pub(crate) fn leg_payers(&self) -> &[LegPayers] {
         &self.payers
     }
 
     /// The accounts of the callees and payers, possibly repeated.
     pub(crate) fn accounts(&self) -> impl Iterator<Item = &Name> {
-        let targets = self.acquired.iter().map(|held| &held.1).chain(self.acquiring.iter().map(|pending| &pending.1));
+        let targets = self
+            .egress_channels
+            .iter()
+            .map(|(_, target)| target)
+            .chain(self.egress_requests.iter().map(|pending| &pending.target));
         let callees = targets.filter_map(AttemptTarget::counted_account);
         callees.chain(self.payers.iter().flat_map(|leg| leg.bill_to.requesters()))
     }
 
     /// Marks the pending egress channel request of `attempt` as no longer wanted. A channel that is still granted is
     /// released at once.
-    pub(crate) fn forget_acquiring(&mut self, attempt: u32) {
-        for (number, _, stale) in &mut self.acquiring {
-            *stale |= *number == attempt;
+    pub(crate) fn cancel_egress_request(&mut self, attempt: u32) {
+        for request in &mut self.egress_requests {
+            if request.attempt == attempt {
+                request.is_unwanted = true;
+            }
         }
     }
 
     /// Records the result of an egress channel request, and returns it unless it is no longer wanted.
-    pub(crate) fn on_acquired(
+    pub(crate) fn on_egress_channel_result(
         &mut self,
-        out: &mut VecDeque<Effect>,
+        effects: &mut VecDeque<Effect>,
         attempt: u32,
         result: Result<SmallVec<[NextHop; 1]>, ChannelRefusal>,
     ) -> Option<Result<GrantedHops, ChannelRefusal>> {
-        let at = self.acquiring.iter().position(|(number, _, _)| *number == attempt)?;
-        let (_, target, stale) = self.acquiring.remove(at);
-        if result.is_ok() && stale {
-            out.push_back(Effect::ReleaseEgress { target });
+        let at = self.egress_requests.iter().position(|request| request.attempt == attempt)?;
+        let EgressChannelRequest { target, is_unwanted, .. } = self.egress_requests.remove(at);
+        if result.is_ok() && is_unwanted {
+            effects.push_back(Effect::ReleaseEgress { target });
         } else if result.is_ok() {
-            self.acquired.push((attempt, target));
+            self.egress_channels.push((attempt, target));
         }
         self.prune_payers(|leg| leg.is_answered);
-        (!stale).then(|| result.map(|hops| GrantedHops(hops.to_vec().into())))
+        if is_unwanted { None } else { Some(result.map(|hops| GrantedHops(hops.to_vec().into()))) }
     }
 
     /// Requests relay ports.
-    pub(crate) fn anchor(&mut self, out: &mut VecDeque<Effect>, ports: RelayPortRequests) {
-        self.anchoring = true;
-        out.push_back(Effect::Anchor { ports });
+    pub(crate) fn request_relay_ports(&mut self, effects: &mut VecDeque<Effect>, ports: RelayPortRequests) {
+        self.awaits_relay_ports = true;
+        effects.push_back(Effect::Anchor { ports });
     }
 
     /// Whether a port request is pending.
-    pub(crate) const fn is_anchoring(&self) -> bool {
-        self.anchoring
+    pub(crate) const fn awaits_relay_ports(&self) -> bool {
+        self.awaits_relay_ports
     }
 
     /// Forgets the ports that the call had on its previous node.
     pub(crate) const fn forget_ports(&mut self) {
-        self.anchored = false;
+        self.has_relay_ports = false;
     }
 
     /// Records the result of the port request.
-    pub(crate) fn anchored(&mut self, granted: bool) {
-        self.anchoring = false;
-        self.anchored |= granted;
+    pub(crate) fn on_relay_ports_result(&mut self, granted: bool) {
+        self.awaits_relay_ports = false;
+        self.has_relay_ports |= granted;
     }
 
     /// Whether ports are allocated.
-    pub(crate) const fn is_anchored(&self) -> bool {
-        self.anchored
+    pub(crate) const fn has_relay_ports(&self) -> bool {
+        self.has_relay_ports
     }
 
     /// Releases an attempt's channel, if it is still held.
-    pub(crate) fn release_egress(&mut self, out: &mut VecDeque<Effect>, attempt: u32) {
-        if let Some(at) = self.acquired.iter().position(|(number, _)| *number == attempt) {
-            let (_, target) = self.acquired.remove(at);
+    pub(crate) fn release_egress(&mut self, effects: &mut VecDeque<Effect>, attempt: u32) {
+        if let Some(at) = self.egress_channels.iter().position(|(number, _)| *number == attempt) {
+            let (_, target) = self.egress_channels.remove(at);
             self.prune_payers(|leg| leg.is_answered);
-            out.push_back(Effect::ReleaseEgress { target });
+            effects.push_back(Effect::ReleaseEgress { target });
         }
     }
 
     /// Releases the ingress channel when the caller leaves a call that continues.
-    pub(crate) fn leave(&mut self, out: &mut VecDeque<Effect>) {
+    pub(crate) fn release_ingress_channel(&mut self, effects: &mut VecDeque<Effect>) {
         self.pools.remove_caller();
         if let Some(from) = self.ingress.take_if(|_| !self.is_admitting) {
-            out.push_back(Effect::ReleaseIngress { from });
+            effects.push_back(Effect::ReleaseIngress { from });
         }
     }
 
     /// Releases the ingress channel ahead of all queued effects.
-    pub(crate) fn release_ingress_first(&mut self, out: &mut VecDeque<Effect>) {
+    pub(crate) fn release_ingress_first(&mut self, effects: &mut VecDeque<Effect>) {
         self.pools.remove_caller();
         if let Some(from) = self.ingress.take_if(|_| !self.is_admitting) {
-            out.push_front(Effect::ReleaseIngress { from });
+            effects.push_front(Effect::ReleaseIngress { from });
         }
     }
 
     /// Releases all channels.
-    pub(crate) fn release_channels(&mut self, out: &mut VecDeque<Effect>) {
-        for (_, target) in self.acquired.drain(..) {
-            out.push_back(Effect::ReleaseEgress { target });
+    pub(crate) fn release_channels(&mut self, effects: &mut VecDeque<Effect>) {
+        for (_, target) in self.egress_channels.drain(..) {
+            effects.push_back(Effect::ReleaseEgress { target });
         }
         self.payers = Box::default();
         self.pools = HeldPools::default();
-        self.leave(out);
+        self.release_ingress_channel(effects);
     }
 
     /// Requests the release of any allocated relay ports, and returns whether the final media statistics are still to
     /// arrive.
-    pub(crate) fn free_media(&mut self, out: &mut VecDeque<Effect>) -> bool {
-        if std::mem::take(&mut self.anchored) {
-            self.freeing = true;
-            out.push_back(Effect::FreeMedia);
+    pub(crate) fn free_media(&mut self, effects: &mut VecDeque<Effect>) -> bool {
+        if std::mem::take(&mut self.has_relay_ports) {
+            self.awaits_media_stats = true;
+            effects.push_back(Effect::FreeMedia);
         }
-        self.freeing
+        self.awaits_media_stats
     }
 
     /// Records that the media statistics arrived.
-    pub(crate) fn freed(&mut self) {
-        self.freeing = false;
+    pub(crate) fn on_media_freed(&mut self) {
+        self.awaits_media_stats = false;
     }
 
     /// Whether a pending request may still grant a resource that has to be released.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.is_admitting || !self.acquiring.is_empty() || self.anchoring
+        self.is_admitting || !self.egress_requests.is_empty() || self.awaits_relay_ports
     }
 
     /// Whether the call holds no channels and no relay ports.
     pub(crate) fn is_balanced(&self) -> bool {
-        (self.ingress.is_none() || self.is_admitting) && self.acquired.is_empty() && !self.anchored
+        (self.ingress.is_none() || self.is_admitting) && self.egress_channels.is_empty() && !self.has_relay_ports
     }
 
     /// Rebuilds the list of channels and other resources that a restored call held on its previous node.
-    pub(crate) fn restored(
+    pub(crate) fn from_checkpoint(
         admitted: Option<Arc<Trunk>>,
-        acquired: impl Iterator<Item = (u32, AttemptTarget)>,
+        egress_channels: impl Iterator<Item = (u32, AttemptTarget)>,
         payers: Vec<LegPayers>,
-        anchored: bool,
+        has_relay_ports: bool,
     ) -> Self {
-        let (ingress, acquired) = (admitted.map(AttemptTarget::Trunk), acquired.collect());
-        let mut resources = Self { ingress, acquired, payers: payers.into(), anchored, ..Self::default() };
+        let ingress = admitted.map(AttemptTarget::Trunk);
+        let egress_channels = egress_channels.collect();
+        let mut resources =
+            Self { ingress, egress_channels, payers: payers.into(), has_relay_ports, ..Self::default() };
         resources.prune_payers(|leg| leg.is_answered);
         resources
     }
 
     /// The ingress trunk whose channel is held, for a checkpoint. Calls of a SIP user are counted per node.
     pub(crate) fn admitted_trunk(&self) -> Option<&Arc<Trunk>> {
-        self.ingress.as_ref().filter(|_| !self.is_admitting)?.trunk()
+        if self.is_admitting {
+            return None;
+        }
+        self.ingress.as_ref()?.trunk()
     }
 
     /// All egress channels held, with their attempt numbers.
     pub(crate) fn acquired_targets(&self) -> &[(u32, AttemptTarget)] {
-        &self.acquired
+        &self.egress_channels
     }
 
     /// The trunks on which channels are held, one entry per channel.
-    pub(crate) fn channels(&self) -> impl Iterator<Item = &Arc<Trunk>> {
-        let acquired = self.acquired.iter().filter_map(|(_, target)| target.trunk());
+    pub(crate) fn trunks_with_channels(&self) -> impl Iterator<Item = &Arc<Trunk>> {
+        let acquired = self.egress_channels.iter().filter_map(|(_, target)| target.trunk());
         let acquired = acquired.filter(|trunk| !trunk.is_local_party());
         self.admitted_trunk().into_iter().chain(acquired)
     }
 
     /// The target whose channel is held for `attempt`.
     pub(crate) fn acquired_target(&self, attempt: u32) -> Option<&AttemptTarget> {
-        self.acquired.iter().find(|(number, _)| *number == attempt).map(|(_, target)| target)
+        self.egress_channels.iter().find(|(number, _)| *number == attempt).map(|(_, target)| target)
     }
 }
 
@@ -307,33 +331,35 @@ mod tests {
 
     #[test]
     fn channel_granted_too_late_is_released_at_once() {
-        let (mut resources, mut out) = (HeldResources::default(), VecDeque::new());
-        resources.await_egress(1, AttemptTarget::Trunk(trunk()), None);
-        resources.forget_acquiring(1);
+        let mut resources = HeldResources::default();
+        let mut effects = VecDeque::new();
+        resources.note_egress_request(1, AttemptTarget::Trunk(trunk()), None);
+        resources.cancel_egress_request(1);
         assert!(resources.is_waiting());
-        assert!(resources.on_acquired(&mut out, 1, Ok(SmallVec::new())).is_none());
-        assert!(matches!(out.pop_front(), Some(Effect::ReleaseEgress { .. })));
+        assert!(resources.on_egress_channel_result(&mut effects, 1, Ok(SmallVec::new())).is_none());
+        assert!(matches!(effects.pop_front(), Some(Effect::ReleaseEgress { .. })));
         assert!(resources.is_balanced() && !resources.is_waiting());
     }
 
     #[test]
     fn every_resource_is_released_once() {
-        let (mut resources, mut out) = (HeldResources::default(), VecDeque::new());
-        resources.admit(&mut out, AttemptTarget::Trunk(trunk()));
-        resources.admitted(true);
-        resources.await_egress(1, AttemptTarget::Trunk(trunk()), None);
-        assert!(resources.on_acquired(&mut out, 2, Ok(SmallVec::new())).is_none(), "never requested");
-        assert!(resources.on_acquired(&mut out, 1, Ok(SmallVec::new())).is_some());
-        resources.anchor(&mut out, RelayPortRequests::new());
-        resources.anchored(true);
+        let mut resources = HeldResources::default();
+        let mut effects = VecDeque::new();
+        resources.request_ingress_channel(&mut effects, AttemptTarget::Trunk(trunk()));
+        resources.on_ingress_channel_result(true);
+        resources.note_egress_request(1, AttemptTarget::Trunk(trunk()), None);
+        assert!(resources.on_egress_channel_result(&mut effects, 2, Ok(SmallVec::new())).is_none(), "never requested");
+        assert!(resources.on_egress_channel_result(&mut effects, 1, Ok(SmallVec::new())).is_some());
+        resources.request_relay_ports(&mut effects, RelayPortRequests::new());
+        resources.on_relay_ports_result(true);
         assert!(!resources.is_balanced());
-        out.clear();
+        effects.clear();
         for _ in 0..2 {
-            resources.release_egress(&mut out, 1);
-            resources.release_channels(&mut out);
-            resources.free_media(&mut out);
+            resources.release_egress(&mut effects, 1);
+            resources.release_channels(&mut effects);
+            resources.free_media(&mut effects);
         }
         assert!(resources.is_balanced());
-        assert_eq!(out.len(), 3, "{out:?}");
+        assert_eq!(effects.len(), 3, "{effects:?}");
     }
 }

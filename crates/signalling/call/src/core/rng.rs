@@ -16,11 +16,11 @@ impl CallRng {
 
     /// Starts a new sequence after a takeover, so that values the previous owner drew since its checkpoint do not
     /// recur.
-    pub(crate) fn diverge(&mut self, by: u64) {
+    pub(crate) fn start_new_sequence(&mut self, by: u64) {
         self.0 = SipHasher13::new_with_keys(self.0, by).hash(b"diverge");
     }
 
-    pub(crate) fn next(&mut self) -> u64 {
+    pub(crate) fn next_u64(&mut self) -> u64 {
         // A large odd step keeps the sequences of neighbouring seeds apart.
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         SipHasher13::new_with_keys(self.0, 0).hash(&[])

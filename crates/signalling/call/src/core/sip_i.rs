@@ -9,7 +9,7 @@ use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::trunk_rules::RewriteTooLargeError;
-use crate::identity::asserted::{CopiedInviteDetails, asserted, wants_privacy};
+use crate::identity::asserted::{CopiedInviteDetails, asserted_identities, wants_privacy};
 use crate::identity::source::TrunkOrUser;
 use bytes::Bytes;
 use isup::{MessageType, Parties, Redirection, SplitBody};
@@ -18,7 +18,7 @@ use schema::{Identity, Isup, PeerNumberNotation, Trunk};
 use sip::addr::NameAddr;
 use sip::param::Params;
 use sip::uri::Uri;
-use sip::{Message, Method, Name};
+use sip::{Message, Method, Name, status};
 use std::sync::Arc;
 use trunk::cause::q850_of_sip;
 use trunk::{AttemptFailure, translate};
@@ -32,26 +32,26 @@ const UNRELIABLE_ACM: u16 = 1;
 pub(crate) struct IsupState {
     /// This node has received ISUP in the call, so its responses need to be examined.
     is_used: bool,
-    /// The [`fingerprint`] of the response that took the ACM to the caller; 0 before that.
+    /// The [`response_fingerprint`] of the response that took the ACM to the caller; 0 before that.
     pub(crate) acm: u16,
 }
 
 impl IsupState {
     /// The status of a call that is restored before its answer.
-    pub(crate) fn restored(invite: &Message, acm: u32) -> Self {
+    pub(crate) fn from_checkpoint(invite: &Message, acm: u32) -> Self {
         Self { is_used: isup::is_present(invite), acm: acm as u16 }
     }
 }
 
 /// How ISUP is exchanged with a party. It holds withheld numbers, and would bypass the caller ID policy, so a party
 /// outside the trust domain neither gets nor supplies any.
-pub(crate) fn mode(trunk: Option<&Arc<Trunk>>) -> Isup {
+pub(crate) fn isup_mode(trunk: Option<&Arc<Trunk>>) -> Isup {
     trunk.filter(|trunk| trunk.is_trusted()).map_or(Isup::Strip, |trunk| trunk.isup)
 }
 
 /// Whether ISUP goes from one party to another. `pass` is the default, so it does not show that a peer understands
 /// what a SIP-I trunk sends.
-const fn passes(from: Isup, to: Isup) -> bool {
+const fn passes_isup(from: Isup, to: Isup) -> bool {
     matches!((from, to), (Isup::Pass, Isup::Pass) | (Isup::Pass | Isup::Generate, Isup::Generate))
 }
 
@@ -60,8 +60,9 @@ fn callers_trunk(core: &CommonState) -> Option<&Arc<Trunk>> {
 }
 
 /// The trunks of the party that sent a message within a dialog, and of the party opposite.
-fn ends<'c>(core: &'c CommonState, message: &Message) -> [Option<&'c Arc<Trunk>>; 2] {
-    let pairs = core.paths.iter().flat_map(|path| [0_usize, 1].map(|at| (&path.legs[at], Some(&path.legs[1 - at]))));
+fn find_trunks_of_message<'c>(core: &'c CommonState, message: &Message) -> [Option<&'c Arc<Trunk>>; 2] {
+    let pairs =
+        core.leg_pairs.iter().flat_map(|path| [0_usize, 1].map(|at| (&path.legs[at], Some(&path.legs[1 - at]))));
     let mut pairs = pairs.chain(core.change.transferor.iter().map(|transferor| (&transferor.leg, None)));
     let Some((leg, other)) = pairs.find(|(leg, _)| leg.dialog.matches(message)) else { return [None; 2] };
     [core.trunk_of(leg), other.and_then(|other| core.trunk_of(other))]
@@ -73,7 +74,7 @@ fn ends<'c>(core: &'c CommonState, message: &Message) -> [Option<&'c Arc<Trunk>>
 /// Fails if the headers that state the ISUP make the INVITE too large.
 pub(crate) fn received_invite(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     source: &TrunkOrUser,
     invite: &Message,
 ) -> Result<Option<Message>, RewriteTooLargeError> {
@@ -81,7 +82,7 @@ pub(crate) fn received_invite(
         return Ok(None);
     }
     core.isup.is_used = true;
-    read(env, source.trunk(), mode(source.trunk()) != Isup::Strip, invite).map(Some)
+    decode_isup_body(context, source.trunk(), isup_mode(source.trunk()) != Isup::Strip, invite).map(Some)
 }
 
 /// Reads the ISUP in any other message, and removes it unless the opposite party gets it. `attempt` is set for a
@@ -89,9 +90,9 @@ pub(crate) fn received_invite(
 ///
 /// # Errors
 /// As for [`received_invite`]. The message must then be dropped.
-pub(crate) fn received(
+pub(crate) fn read_received_isup(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     message: &mut Message,
     attempt: Option<u32>,
 ) -> Result<(), RewriteTooLargeError> {
@@ -103,14 +104,14 @@ pub(crate) fn received(
     let [from, to] = match attempt {
         Some(attempt) => [core.resources.acquired_target(attempt).and_then(|it| it.trunk()), callers_trunk(core)],
         None if message.method() == Method::Cancel && message.to_tag().is_none() => [callers_trunk(core), None],
-        None => ends(core, message),
+        None => find_trunks_of_message(core, message),
     };
-    *message = read(env, from, passes(mode(from), mode(to)), message)?;
+    *message = decode_isup_body(context, from, passes_isup(isup_mode(from), isup_mode(to)), message)?;
     Ok(())
 }
 
-fn read(
-    env: &NodeContextWithTime<'_>,
+fn decode_isup_body(
+    context: &NodeContextWithTime<'_>,
     from: Option<&Arc<Trunk>>,
     keeps: bool,
     message: &Message,
@@ -119,7 +120,7 @@ fn read(
     let decoded = body.decode();
     let added = match (&decoded, from.filter(|trunk| trunk.is_trusted())) {
         (Some(Ok(decoded)), Some(trunk)) => {
-            let country = env.view.notation(TrunkOrUser::Trunk(Arc::clone(trunk)).origin()).country;
+            let country = context.view.notation(TrunkOrUser::Trunk(Arc::clone(trunk)).to_routing_origin()).country;
             isup::headers(decoded, message, country.map(Country::code))
         }
         _ => Vec::new(),
@@ -136,7 +137,11 @@ fn read(
 }
 
 /// Gives a body the ISUP that its recipient needs. `make` turns the passed message, if any, into the one to send.
-fn settle(body: &mut SplitBody<'_>, mode: Isup, make: impl FnOnce(Option<isup::Message>) -> Option<isup::Message>) {
+fn set_isup_in_body(
+    body: &mut SplitBody<'_>,
+    mode: Isup,
+    make: impl FnOnce(Option<isup::Message>) -> Option<isup::Message>,
+) {
     match (mode, body.decode()) {
         (Isup::Strip, _) => body.set(None),
         (Isup::Pass, None | Some(Err(_))) => {}
@@ -150,26 +155,27 @@ fn settle(body: &mut SplitBody<'_>, mode: Isup, make: impl FnOnce(Option<isup::M
 /// Fails the attempt if the INVITE is too large to be checked.
 pub(crate) fn sent_invite(
     core: &CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     caller: &Caller,
     attempt: &mut CallAttempt,
     bytes: Bytes,
 ) -> Result<Bytes, AttemptFailure> {
-    let to = if attempt.refuses_isup { Isup::Strip } else { mode(attempt.plan.target.trunk()) };
+    let to = if attempt.refuses_isup { Isup::Strip } else { isup_mode(attempt.plan.target.trunk()) };
     attempt.has_isup = false;
     if !core.isup.is_used && to != Isup::Generate {
         return Ok(bytes);
     }
-    let invite = Message::parse(bytes).map_err(|_| AttemptFailure::Response { code: 513, q850: None })?;
+    let invite =
+        Message::parse(bytes).map_err(|_| AttemptFailure::Response { code: status::MESSAGE_TOO_LARGE, q850: None })?;
     let mut body = SplitBody::of(&invite);
-    if !passes(mode(caller.source.trunk()), to) {
+    if !passes_isup(isup_mode(caller.source.trunk()), to) {
         body.set(None);
     } else if let Some(original) = core.setup.invite.as_ref().filter(|original| invite.has_sdp() && !original.has_sdp())
     {
         // Our own offer has replaced the caller's body.
         body.copy_from(original);
     }
-    settle(&mut body, to, |passed| initial_address(env, caller, attempt, &invite, passed));
+    set_isup_in_body(&mut body, to, |passed| initial_address(context, caller, attempt, &invite, passed));
     attempt.has_isup = body.decode().is_some();
     let accept = (to == Isup::Generate && !invite.has(Name::Accept))
         .then(|| (Name::Accept, "application/sdp, application/ISUP, multipart/mixed".to_owned()));
@@ -178,23 +184,25 @@ pub(crate) fn sent_invite(
 
 /// The IAM with the numbers of a finished INVITE.
 fn initial_address(
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     caller: &Caller,
     attempt: &CallAttempt,
     invite: &Message,
     passed: Option<isup::Message>,
 ) -> Option<isup::Message> {
-    let notation = env.view.notation(attempt.plan.target.as_origin());
-    let prefix = attempt.egress().map_or("", |egress| &*egress.tech_prefix);
+    let notation = context.view.notation(attempt.plan.target.as_origin());
+    let prefix = attempt.egress_settings().map_or("", |egress| &*egress.tech_prefix);
     let user = Uri::parse(invite.uri()).and_then(|uri| uri.number()).unwrap_or_default();
-    let called = normalised(&user, prefix, &notation);
+    let called = normalise_written_number(&user, prefix, &notation);
     let mut of_callers = notation;
     of_callers.called = notation.caller;
-    let number = |address: NameAddr<'_>| Some(normalised(&address.parsed_uri()?.number()?, "", &of_callers));
+    let number =
+        |address: NameAddr<'_>| Some(normalise_written_number(&address.parsed_uri()?.number()?, "", &of_callers));
     // From may hold our account name instead.
-    let presented = invite.from().filter(|_| notation.reads(Identity::From) && !caller.hidden).and_then(number);
-    let calling = asserted(invite).first().copied().and_then(number).or_else(|| presented.clone());
-    let calling = calling.unwrap_or_else(|| normalised(&attempt.caller_out, "", &of_callers));
+    let may_read_from = notation.reads(Identity::From) && !caller.requests_privacy;
+    let presented = if may_read_from { invite.from().and_then(number) } else { None };
+    let calling = asserted_identities(invite).first().copied().and_then(number).or_else(|| presented.clone());
+    let calling = calling.unwrap_or_else(|| normalise_written_number(&attempt.caller_out, "", &of_callers));
     let redirection = |by: sip::history::Diversion| Redirection {
         number: NameAddr::parse(&by.address).and_then(number).unwrap_or_default(),
         cause: by.cause,
@@ -202,7 +210,7 @@ fn initial_address(
         counter: by.counter,
     };
     let redirections: Vec<_> = sip::history::diversions(invite).into_iter().map(redirection).collect();
-    let category = CopiedInviteDetails::of(invite).category;
+    let category = CopiedInviteDetails::from_invite(invite).category;
     let offer = invite.sdp().and_then(|sdp| sip::sdp::SessionDescription::from_bytes(sdp).ok());
     let codec = offer.as_ref().and_then(|offer| offer.live_audio()?.1.payloads().next());
     let parties = Parties {
@@ -210,7 +218,8 @@ fn initial_address(
         called: &called,
         calling: &calling,
         presented: presented.as_deref().unwrap_or(""),
-        is_withheld: caller.identity.privacy || (!calling.is_empty() && (caller.hidden || wants_privacy(invite))),
+        is_withheld: caller.identity.privacy
+            || (!calling.is_empty() && (caller.requests_privacy || wants_privacy(invite))),
         category: Params::new(&category).get("cpc").unwrap_or(""),
         redirections: &redirections,
         is_data_call: codec.is_some_and(|codec| codec.name.eq_ignore_ascii_case("CLEARMODE")),
@@ -223,7 +232,7 @@ fn initial_address(
 
 /// A number that we have written for a peer, with `+` again. One that a rule has put into another format stays as it
 /// is. The tech prefix belongs to SIP alone.
-fn normalised(text: &str, tech_prefix: &str, notation: &PeerNumberNotation) -> String {
+fn normalise_written_number(text: &str, tech_prefix: &str, notation: &PeerNumberNotation) -> String {
     let number = translate::sent(text, tech_prefix, notation);
     let is_ours = !number.starts_with("+0") && translate::egress(&number, tech_prefix, notation, false) == text;
     if is_ours { number } else { text.strip_prefix(tech_prefix).unwrap_or(text).to_owned() }
@@ -235,16 +244,16 @@ pub(crate) fn sent_request(core: &CommonState, leg: &Leg, method: Method, conten
     if !may_have && method != Method::Bye {
         return bytes;
     }
-    let to = mode(core.trunk_of(leg));
-    if may_have || to == Isup::Generate { request_for(to, bytes) } else { bytes }
+    let to = isup_mode(core.trunk_of(leg));
+    if may_have || to == Isup::Generate { set_isup_for_recipient(to, bytes) } else { bytes }
 }
 
 /// Sets the ISUP of a finished request within a dialog, for a recipient with the mode `to`.
-pub(crate) fn request_for(to: Isup, bytes: Bytes) -> Bytes {
+pub(crate) fn set_isup_for_recipient(to: Isup, bytes: Bytes) -> Bytes {
     let Ok(request) = Message::parse(bytes.clone()) else { return bytes };
     let mut body = SplitBody::of(&request);
     if request.method() == Method::Bye {
-        settle(&mut body, to, |passed| {
+        set_isup_in_body(&mut body, to, |passed| {
             let cause = cause_of(&request).or_else(|| passed.as_ref()?.cause()).unwrap_or(NORMAL_CLEARING);
             Some(isup::release(passed, cause))
         });
@@ -255,30 +264,32 @@ pub(crate) fn request_for(to: Isup, bytes: Bytes) -> Bytes {
 }
 
 /// A request of ours without its ISUP; `None` if it has none.
-pub(crate) fn stripped(request: &Bytes) -> Option<Bytes> {
-    let without = request_for(Isup::Strip, request.clone());
+pub(crate) fn strip_isup(request: &Bytes) -> Option<Bytes> {
+    let without = set_isup_for_recipient(Isup::Strip, request.clone());
     (without != *request).then_some(without)
 }
 
 /// Sets the ISUP of a finished response in transaction `server`.
 pub(crate) fn sent_response(core: &mut CommonState, server: u32, code: u16, bytes: Bytes) -> Bytes {
-    if !core.isup.is_used || code == 100 {
+    if !core.isup.is_used || code == status::TRYING {
         return bytes;
     }
-    let Some(request) = core.tx.server(server).and_then(|server| server.request.clone()) else { return bytes };
+    let Some(request) = core.transactions.server_by_id(server).and_then(|server| server.request.clone()) else {
+        return bytes;
+    };
     let Ok(response) = Message::parse(bytes.clone()) else { return bytes };
     let mut body = SplitBody::of(&response);
     let has_isup = isup::is_present(&request);
     if core.caller.as_ref().is_some_and(|caller| caller.server == server) {
         // Only a caller that has sent ISUP gets it in responses.
-        let to = if has_isup { mode(callers_trunk(core)) } else { Isup::Strip };
-        settle(&mut body, to, |passed| backward(&mut core.isup, to, &response, passed));
+        let to = if has_isup { isup_mode(callers_trunk(core)) } else { Isup::Strip };
+        set_isup_in_body(&mut body, to, |passed| build_backward_message(&mut core.isup, to, &response, passed));
         return body.finish(&[]);
     }
-    let to = mode(ends(core, &request)[0]);
+    let to = isup_mode(find_trunks_of_message(core, &request)[0]);
     if to == Isup::Strip {
         body.set(None);
-    } else if request.method() == Method::Bye && code == 200 {
+    } else if request.method() == Method::Bye && code == status::OK {
         // We answer a BYE ourselves, so there is no RLC to pass.
         let is_due = to == Isup::Generate || matches!(SplitBody::of(&request).decode(), Some(Ok(_)));
         body.set(is_due.then(isup::Message::release_complete));
@@ -287,7 +298,7 @@ pub(crate) fn sent_response(core: &mut CommonState, server: u32, code: u16, byte
 }
 
 /// The ISUP message for a response to the caller's INVITE.
-fn backward(
+fn build_backward_message(
     status: &mut IsupState,
     to: Isup,
     response: &Message,
@@ -297,9 +308,11 @@ fn backward(
         to == Isup::Pass && passed.as_ref().is_some_and(|it| matches!(it.kind(), MessageType::Cpg | MessageType::Anm));
     match response.code()? {
         // These end an early dialog or ask for another INVITE, but do not release the call.
-        199 | 401 | 407 | 420..=422 => None,
+        status::EARLY_DIALOG_TERMINATED | status::UNAUTHORIZED | status::PROXY_AUTHENTICATION_REQUIRED | 420..=422 => {
+            None
+        }
         code @ ..199 => {
-            let this = fingerprint(response);
+            let this = response_fingerprint(response);
             let is_acm = !keeps_kind && (status.acm == 0 || (status.acm == this && this != UNRELIABLE_ACM));
             if is_acm {
                 status.acm = this;
@@ -314,7 +327,7 @@ fn backward(
 
 /// Identifies a reliable provisional response. Each retransmission of the callee's is forwarded separately, and must
 /// also have the ACM.
-fn fingerprint(response: &Message) -> u16 {
+fn response_fingerprint(response: &Message) -> u16 {
     let Some(rseq) = response.get(Name::RSeq) else { return UNRELIABLE_ACM };
     let bytes = response.to_tag().unwrap_or("").bytes().chain(rseq.bytes());
     bytes.fold(0_u16, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())) | 0x8000

@@ -13,7 +13,7 @@ use rustc_hash::FxHasher;
 use sip::transaction::{
     AnswerRetransmit, ClientInvite, ClientNonInvite, ServerInvite, ServerNonInvite, Timers, TransactionAction,
 };
-use sip::{Flow, Message, Method, OutgoingMessageSummary, SentRequest};
+use sip::{Flow, Message, Method, OutgoingMessageSummary, SentRequest, status};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::hash::{Hash as _, Hasher as _};
@@ -35,9 +35,9 @@ pub(crate) struct ServerTransaction {
     pub(crate) request: Option<Arc<Message>>,
     machine: TransactionStateMachine<ServerInvite, ServerNonInvite>,
     /// A summary of the last response sent, which accompanies its send effects.
-    pub(crate) outline: OutgoingMessageSummary,
+    pub(crate) summary: OutgoingMessageSummary,
     /// A failure response is still waiting for its ACK.
-    unacknowledged: bool,
+    awaits_failure_ack: bool,
     has_responded: bool,
 }
 
@@ -69,7 +69,7 @@ impl ServerTransaction {
             TransactionStateMachine::Other(ServerNonInvite::new(reliable, timers))
         };
         let key = key_of(&request);
-        let outline = OutgoingMessageSummary::response(method, 100, b"");
+        let summary = OutgoingMessageSummary::response(method, status::TRYING, b"");
         Self {
             id,
             key,
@@ -78,8 +78,8 @@ impl ServerTransaction {
             to,
             request: Some(request),
             machine,
-            outline,
-            unacknowledged: false,
+            summary,
+            awaits_failure_ack: false,
             has_responded: false,
         }
     }
@@ -88,7 +88,7 @@ impl ServerTransaction {
     pub(crate) fn handle_request(&mut self, now: Instant, method: Method) -> TransactionAction {
         match &mut self.machine {
             TransactionStateMachine::Invite(machine) => {
-                self.unacknowledged &= method != Method::Ack;
+                self.awaits_failure_ack &= method != Method::Ack;
                 machine.handle_request(now, method)
             }
             TransactionStateMachine::Other(machine) => machine.handle_request(),
@@ -96,15 +96,15 @@ impl ServerTransaction {
     }
 
     /// Sends a response, if the transaction's state allows it.
-    pub(crate) fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> TransactionAction {
+    pub(crate) fn send_response(&mut self, now: Instant, code: u16, bytes: Bytes) -> TransactionAction {
         if code >= 200 {
             self.request = None;
         }
-        let outline = OutgoingMessageSummary::response(self.method, code, &bytes);
+        let summary = OutgoingMessageSummary::response(self.method, code, &bytes);
         let action = either!(&mut self.machine, respond(now, code, bytes));
         if matches!(action, TransactionAction::Send(_)) {
-            self.unacknowledged |= code >= 300 && self.method == Method::Invite;
-            self.outline = outline;
+            self.awaits_failure_ack |= code >= 300 && self.method == Method::Invite;
+            self.summary = summary;
             self.has_responded = true;
         }
         action
@@ -113,14 +113,14 @@ impl ServerTransaction {
     /// The retransmission of the 2xx that has just been sent, if the request is an INVITE.
     pub(crate) fn await_ack(
         &self,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         bytes: Bytes,
         cseq: u32,
-        late: Option<u32>,
+        late_offer_transaction: Option<u32>,
     ) -> Option<UnackedAnswer> {
-        let Self { method: Method::Invite, side, outline, to, .. } = *self else { return None };
-        let machine = AnswerRetransmit::new(env.now.mono, bytes, cseq, &env.settings.timers);
-        Some(UnackedAnswer { side, outline, to, machine, late })
+        let Self { method: Method::Invite, side, summary, to, .. } = *self else { return None };
+        let machine = AnswerRetransmit::new(context.now.mono, bytes, cseq, &context.settings.timers);
+        Some(UnackedAnswer { side, summary, to, machine, late_offer_transaction })
     }
 
     /// Whether any response was sent.
@@ -129,7 +129,7 @@ impl ServerTransaction {
     }
 
     /// Whether no final response was sent.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn awaits_final_response(&self) -> bool {
         match &self.machine {
             TransactionStateMachine::Invite(machine) => machine.is_proceeding(),
             TransactionStateMachine::Other(machine) => machine.is_open(),
@@ -137,13 +137,13 @@ impl ServerTransaction {
     }
 
     /// Whether dropping the transaction now could leave the peer waiting.
-    pub(crate) fn is_needed(&self) -> bool {
-        self.is_open() || self.unacknowledged
+    pub(crate) fn is_unfinished(&self) -> bool {
+        self.awaits_final_response() || self.awaits_failure_ack
     }
 
     fn handle_timeout(&mut self, now: Instant) -> TransactionAction {
         let action = either!(&mut self.machine, handle_timeout(now));
-        self.unacknowledged &= !matches!(action, TransactionAction::Timeout | TransactionAction::Over);
+        self.awaits_failure_ack &= !matches!(action, TransactionAction::Timeout | TransactionAction::Over);
         action
     }
 }
@@ -182,7 +182,7 @@ pub(crate) enum RequestPurpose {
 
 impl RequestPurpose {
     /// Whether the request belongs to an answered call's dialogs, so that its result is irrelevant once the call ends.
-    pub(crate) const fn is_within(self) -> bool {
+    pub(crate) const fn is_in_answered_dialog(self) -> bool {
         matches!(
             self,
             Self::Bridge { .. }
@@ -210,10 +210,10 @@ pub(crate) enum CancelState {
 pub(crate) struct SentAck {
     pub(crate) tag: Box<str>,
     pub(crate) ack: Bytes,
-    pub(crate) outline: OutgoingMessageSummary,
+    pub(crate) summary: OutgoingMessageSummary,
     pub(crate) to: Flow,
     /// The number of 2xx retransmissions received.
-    pub(crate) repeated: u8,
+    pub(crate) retransmissions: u8,
 }
 
 /// The state of resending one unanswered request over alternative flows (`core/recovery.rs`). Kept until the first
@@ -259,17 +259,17 @@ pub(crate) struct ClientTransaction {
     /// The attempt that the request belongs to.
     pub(crate) attempt: u32,
     /// Summary of the request.
-    pub(crate) outline: OutgoingMessageSummary,
+    pub(crate) summary: OutgoingMessageSummary,
     /// The request, if it is an INVITE. Kept for creating dialogs.
     pub(crate) request: Option<SentRequest>,
     /// The To tag of the accepted 2xx.
-    pub(crate) won: Option<Box<str>>,
-    pub(crate) acked: SmallVec<[SentAck; 1]>,
+    pub(crate) accepted_to_tag: Option<Box<str>>,
+    pub(crate) sent_acks: SmallVec<[SentAck; 1]>,
     pub(crate) cancelling: CancelState,
     /// The Reason header values for the CANCEL, one per line.
     pub(crate) reason: Option<Box<str>>,
     /// The request went to a registered contact, which may be behind NAT.
-    pub(crate) roams: bool,
+    pub(crate) is_to_registered_contact: bool,
     /// The INVITE went to a SIP-I trunk, so the BYE for an unwanted answer needs a REL.
     pub(crate) is_sip_i: bool,
     /// Credentials for answering challenges; `None` if we have no password.
@@ -280,21 +280,23 @@ pub(crate) struct ClientTransaction {
     /// answer still gets a CDR.
     pub(crate) abandoned: Option<Box<AbandonedAttempt>>,
     machine: TransactionStateMachine<ClientInvite, ClientNonInvite>,
-    answered: bool,
+    is_answered: bool,
 }
 
 impl ClientTransaction {
     /// Creates the transaction for a request that is sent now.
     pub(crate) fn new(
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         id: u32,
         method: Method,
         side: MediaSide,
         to: Flow,
         bytes: Bytes,
     ) -> Self {
-        let (now, is_reliable, timers) = (env.now.mono, to.transport.is_reliable(), &env.settings.timers);
-        let outline = OutgoingMessageSummary::request(method, &bytes);
+        let now = context.now.mono;
+        let is_reliable = to.transport.is_reliable();
+        let timers = &context.settings.timers;
+        let summary = OutgoingMessageSummary::request(method, &bytes);
         let (request, machine) = if method == Method::Invite {
             (
                 SentRequest::of(bytes.clone()),
@@ -312,19 +314,19 @@ impl ClientTransaction {
             to,
             transports: RequestTransportHistory::default(),
             attempt: 0,
-            outline,
+            summary,
             request,
-            won: None,
-            acked: SmallVec::new(),
+            accepted_to_tag: None,
+            sent_acks: SmallVec::new(),
             cancelling: CancelState::No,
             reason: None,
-            roams: false,
+            is_to_registered_contact: false,
             is_sip_i: false,
             credentials: None,
             recovery: None,
             abandoned: None,
             machine,
-            answered: false,
+            is_answered: false,
         }
     }
 
@@ -332,12 +334,12 @@ impl ClientTransaction {
     pub(crate) fn is_reinviting(&self) -> bool {
         let is_apart =
             matches!(self.purpose, RequestPurpose::Abandoned | RequestPurpose::Setup | RequestPurpose::Siprec);
-        self.method == Method::Invite && !is_apart && self.is_needed()
+        self.method == Method::Invite && !is_apart && self.awaits_final_response()
     }
 
     /// Shortens the timeout of a forwarded request. Its originator has the same timeout as we do and would then end its
     /// dialog (RFC 3261 §12.2.1.2), so our failure response must arrive earlier.
-    pub(crate) fn hurry(&mut self, timers: &Timers) {
+    pub(crate) fn shorten_timeout(&mut self, timers: &Timers) {
         match &mut self.machine {
             TransactionStateMachine::Invite(_) => {}
             TransactionStateMachine::Other(machine) => machine.hurry(timers.t2()),
@@ -345,24 +347,24 @@ impl ClientTransaction {
     }
 
     /// Extends the transaction timeout beyond that of RFC 3261 §17.1.
-    pub(crate) fn prolong(&mut self, by: Duration) {
+    pub(crate) fn extend_timeout(&mut self, by: Duration) {
         either!(&mut self.machine, prolong(by))
     }
 
     /// Returns the sent request if it can be repeated, with credentials or over UDP, without involving the state
     /// machine. That excludes the setup INVITE, whose failures call setup handles, and abandoned requests. A CANCEL is
     /// never resubmitted (RFC 3261 §22.1).
-    pub(crate) fn repeatable(&self) -> Option<Bytes> {
+    pub(crate) fn repeatable_request(&self) -> Option<Bytes> {
         let is_setup = self.purpose == RequestPurpose::Setup && self.method == Method::Invite;
         let apart = is_setup || self.purpose == RequestPurpose::Abandoned || self.method == Method::Cancel;
         if apart || self.cancelling != CancelState::No {
             return None;
         }
-        self.sent()
+        self.sent_request()
     }
 
     /// The serialised request, while it may still need retransmission.
-    pub(crate) fn sent(&self) -> Option<Bytes> {
+    pub(crate) fn sent_request(&self) -> Option<Bytes> {
         match &self.machine {
             TransactionStateMachine::Invite(_) => self.request.as_ref().map(|request| request.bytes().clone()),
             TransactionStateMachine::Other(machine) => machine.request().cloned(),
@@ -371,7 +373,7 @@ impl ClientTransaction {
 
     pub(crate) fn handle_response(&mut self, now: Instant, response: &Message) -> TransactionAction {
         let code = response.code().unwrap_or(0);
-        self.answered |= code >= 200;
+        self.is_answered |= code >= 200;
         match &mut self.machine {
             TransactionStateMachine::Invite(machine) => machine.handle_response(now, response),
             TransactionStateMachine::Other(machine) => machine.handle_response(now, code),
@@ -379,12 +381,12 @@ impl ClientTransaction {
     }
 
     /// Summary of the ACK for a failure response, which carries the INVITE's credentials.
-    pub(crate) const fn ack_outline(&self) -> OutgoingMessageSummary {
-        OutgoingMessageSummary { method: Method::Ack, is_within: false, ..self.outline }
+    pub(crate) const fn failure_ack_summary(&self) -> OutgoingMessageSummary {
+        OutgoingMessageSummary { method: Method::Ack, is_within: false, ..self.summary }
     }
 
     /// Builds the CANCEL, if it may be sent now.
-    pub(crate) fn cancel(&mut self, now: Instant) -> Option<Bytes> {
+    pub(crate) fn build_cancel(&mut self, now: Instant) -> Option<Bytes> {
         match &mut self.machine {
             TransactionStateMachine::Invite(machine) => machine.cancel(now, self.reason.as_deref()),
             TransactionStateMachine::Other(_) => None,
@@ -400,14 +402,15 @@ impl ClientTransaction {
     }
 
     /// Ends the transaction after a transport failure.
-    pub(crate) fn abandon(&mut self) {
-        (self.answered, self.recovery) = (true, None);
+    pub(crate) fn end_after_transport_failure(&mut self) {
+        self.is_answered = true;
+        self.recovery = None;
         either!(&mut self.machine, abandon())
     }
 
     /// Whether the final response is still outstanding.
-    pub(crate) fn is_needed(&self) -> bool {
-        !self.answered && !self.is_over()
+    pub(crate) fn awaits_final_response(&self) -> bool {
+        !self.is_answered && !self.is_over()
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
@@ -424,12 +427,12 @@ impl ClientTransaction {
 #[derive(Clone, Debug)]
 pub(crate) struct UnackedAnswer {
     pub(crate) side: MediaSide,
-    pub(crate) outline: OutgoingMessageSummary,
+    pub(crate) summary: OutgoingMessageSummary,
     pub(crate) to: Flow,
     pub(crate) machine: AnswerRetransmit,
     /// For a late offer: the ID of our INVITE transaction on the other leg. Its ACK must wait for the ACK of this 2xx,
     /// which carries the SDP answer.
-    pub(crate) late: Option<u32>,
+    pub(crate) late_offer_transaction: Option<u32>,
 }
 
 /// All transactions of a call.
@@ -442,30 +445,34 @@ pub(crate) struct Transactions {
 
 impl Transactions {
     /// The server transaction of this `method` to which a request belongs or, as an ACK or CANCEL, refers.
-    pub(crate) fn server_of(&mut self, request: &Message, method: Method) -> Option<&mut ServerTransaction> {
+    pub(crate) fn find_server_for_request(
+        &mut self,
+        request: &Message,
+        method: Method,
+    ) -> Option<&mut ServerTransaction> {
         let key = key_of(request);
         self.servers.iter_mut().find(|server| server.key == key && server.method == method).map(|server| &mut **server)
     }
 
-    pub(crate) fn server(&mut self, id: u32) -> Option<&mut ServerTransaction> {
+    pub(crate) fn server_by_id(&mut self, id: u32) -> Option<&mut ServerTransaction> {
         self.servers.iter_mut().find(|server| server.id == id).map(|server| &mut **server)
     }
 
-    pub(crate) fn client(&mut self, id: u32) -> Option<&mut ClientTransaction> {
+    pub(crate) fn client_by_id(&mut self, id: u32) -> Option<&mut ClientTransaction> {
         self.clients.iter_mut().find(|client| client.id == id).map(|client| &mut **client)
     }
 
     /// Our 2xx to the party on `side`, while it waits for its ACK.
-    pub(crate) fn unacknowledged(&self, side: MediaSide) -> Option<&UnackedAnswer> {
+    pub(crate) fn unacknowledged_answer(&self, side: MediaSide) -> Option<&UnackedAnswer> {
         self.answers.iter().find(|answer| answer.side == side && !answer.machine.is_over()).map(|answer| &**answer)
     }
 
     /// Saves memory once the INVITE of transaction `client` is answered, by keeping only the parts of it that are
     /// needed if another fork answers too. An INVITE with credentials is kept whole, because each ACK repeats them.
     /// So is one that went over two transports, whose second copy may need a CANCEL.
-    pub(crate) fn answered(&mut self, client: u32) {
+    pub(crate) fn shrink_answered_invite(&mut self, client: u32) {
         let Some(client) =
-            self.client(client).filter(|client| client.credentials.is_none() && !client.transports.is_doubled)
+            self.client_by_id(client).filter(|client| client.credentials.is_none() && !client.transports.is_doubled)
         else {
             return;
         };
@@ -473,29 +480,41 @@ impl Transactions {
     }
 
     /// The client transaction that a response belongs to. The two copies of a large request may each have one.
-    pub(crate) fn client_of(&mut self, branch: u32, response: &Message) -> Option<&mut ClientTransaction> {
+    pub(crate) fn find_client_by_branch(&mut self, branch: u32, response: &Message) -> Option<&mut ClientTransaction> {
         let method = response.method();
         let mut found = self.clients.iter_mut().filter(|client| client.branch == branch && client.method == method);
         let first = found.next()?;
-        let is_tcp = |client: &ClientTransaction| client.transports.is_tcp() || client.to.transport.is_reliable();
+        let is_tcp =
+            |client: &ClientTransaction| client.transports.has_settled_on_tcp() || client.to.transport.is_reliable();
         Some(&mut **found.find(|second| is_tcp(second) == large_requests::is_over_tcp(response)).unwrap_or(first))
     }
 
     /// Resends a request with a new branch but the same transaction ID, so the code waiting for the response is
-    /// unaffected. The old INVITE transaction is kept under the ID `spare`, to acknowledge retransmissions of its
+    /// unaffected. The old INVITE transaction is kept under the ID `replaced_id`, to acknowledge retransmissions of its
     /// failure response.
-    pub(crate) fn renew(&mut self, env: &NodeContextWithTime<'_>, id: u32, (branch, spare): (u32, u32), bytes: Bytes) {
-        let Some(former) = self.client(id) else { return };
-        let (method, side, to) = (former.method, former.side, former.to);
-        let next = ClientTransaction::new(env, id, method, side, to, bytes);
+    pub(crate) fn resend_with_new_branch(
+        &mut self,
+        context: &NodeContextWithTime<'_>,
+        id: u32,
+        (branch, replaced_id): (u32, u32),
+        bytes: Bytes,
+    ) {
+        let Some(former) = self.client_by_id(id) else { return };
+        let method = former.method;
+        let side = former.side;
+        let to = former.to;
+        let next = ClientTransaction::new(context, id, method, side, to, bytes);
         let credentials = former.credentials.take();
-        let (purpose, attempt, roams) = (former.purpose, former.attempt, former.roams);
-        let outline = OutgoingMessageSummary { is_within: former.outline.is_within, ..next.outline.proving(true) };
-        let next = ClientTransaction { branch, purpose, attempt, outline, roams, credentials, ..next };
+        let purpose = former.purpose;
+        let attempt = former.attempt;
+        let is_to_registered_contact = former.is_to_registered_contact;
+        let summary = OutgoingMessageSummary { is_within: former.summary.is_within, ..next.summary.proving(true) };
+        let next =
+            ClientTransaction { branch, purpose, attempt, summary, is_to_registered_contact, credentials, ..next };
         let former = std::mem::replace(former, next);
         if method == Method::Invite {
             self.clients.push(Box::new(ClientTransaction {
-                id: spare,
+                id: replaced_id,
                 purpose: RequestPurpose::FireAndForget,
                 ..former
             }));
@@ -511,32 +530,40 @@ impl Transactions {
 
     /// Processes the expired timers of all transactions. Returns the client transactions that have timed out, and the
     /// sides that have never acknowledged our 2xx.
-    pub(crate) fn handle_timeout(&mut self, now: Instant, out: &mut VecDeque<Effect>) -> (Vec<u32>, Vec<MediaSide>) {
-        let has_expired = |out: &mut VecDeque<Effect>, action, outline, to, mark| {
+    pub(crate) fn handle_timeout(
+        &mut self,
+        now: Instant,
+        effects: &mut VecDeque<Effect>,
+    ) -> (Vec<u32>, Vec<MediaSide>) {
+        let has_expired = |effects: &mut VecDeque<Effect>, action, summary, to, mark| {
             let TransactionAction::Send(bytes) = action else { return action == TransactionAction::Timeout };
-            out.push_back(Effect::Send { bytes, to, mark, outline });
+            effects.push_back(Effect::Send { bytes, to, mark, outline: summary });
             false
         };
-        let (mut silent, mut sides) = (Vec::new(), Vec::new());
+        let mut silent = Vec::new();
+        let mut sides = Vec::new();
         for it in &mut self.servers {
-            has_expired(out, it.handle_timeout(now), it.outline, it.to, 0);
+            has_expired(effects, it.handle_timeout(now), it.summary, it.to, 0);
         }
         for it in &mut self.clients {
             let action = either!(&mut it.machine, handle_timeout(now));
-            let tries_tcp = matches!(action, TransactionAction::Send(_)) && it.transports.retransmits(&it.to);
-            silent.extend(has_expired(out, action, it.outline, it.to, it.id).then_some(it.id));
+            let tries_tcp =
+                matches!(action, TransactionAction::Send(_)) && it.transports.note_udp_retransmission(&it.to);
+            silent.extend(has_expired(effects, action, it.summary, it.to, it.id).then_some(it.id));
             if tries_tcp {
-                out.extend(it.sent().map(|request| large_requests::tcp_copy(it.outline, &request, it.to, it.id)));
+                effects.extend(
+                    it.sent_request().map(|request| large_requests::tcp_copy(it.summary, &request, it.to, it.id)),
+                );
             }
         }
         for it in &mut self.answers {
-            sides.extend(has_expired(out, it.machine.handle_timeout(now), it.outline, it.to, 0).then_some(it.side));
+            sides.extend(has_expired(effects, it.machine.handle_timeout(now), it.summary, it.to, 0).then_some(it.side));
         }
         (silent, sides)
     }
 
     /// Removes terminated transactions.
-    pub(crate) fn sweep(&mut self) {
+    pub(crate) fn remove_terminated(&mut self) {
         self.servers.retain(|server| !either!(&server.machine, is_over()));
         self.clients.retain(|client| !client.is_over());
         self.answers.retain(|answer| !answer.machine.is_over());
@@ -544,13 +571,13 @@ impl Transactions {
 
     /// Drops the non-INVITE client transactions of an ended call, keeping only the transactions that answer
     /// retransmissions.
-    pub(crate) fn rest(&mut self) {
+    pub(crate) fn drop_non_invite_clients(&mut self) {
         self.clients.retain(|client| matches!(client.machine, TransactionStateMachine::Invite(_)));
-        self.shrink();
+        self.free_unused_capacity();
     }
 
     /// Frees the unused capacity of the transaction lists.
-    pub(crate) fn shrink(&mut self) {
+    pub(crate) fn free_unused_capacity(&mut self) {
         self.servers.shrink_to_fit();
         self.clients.shrink_to_fit();
         self.answers.shrink_to_fit();
@@ -562,16 +589,19 @@ impl Transactions {
     }
 
     /// Whether any transaction, client or server, is still unfinished.
-    pub(crate) fn is_needed(&self) -> bool {
-        self.servers.iter().any(|server| server.is_needed())
-            || self.clients.iter().any(|client| client.is_needed())
+    pub(crate) fn has_unfinished(&self) -> bool {
+        self.servers.iter().any(|server| server.is_unfinished())
+            || self.clients.iter().any(|client| client.awaits_final_response())
             || self.answers.iter().any(|answer| !answer.machine.is_over())
     }
 
-    /// Like [`Self::is_needed`], without the INVITEs that the call has given up on.
-    pub(crate) fn is_needed_by_legs(&self) -> bool {
-        self.servers.iter().any(|server| server.is_needed())
-            || self.clients.iter().any(|client| client.is_needed() && client.purpose != RequestPurpose::Abandoned)
+    /// Like [`Self::has_unfinished`], without the INVITEs that the call has given up on.
+    pub(crate) fn has_unfinished_for_legs(&self) -> bool {
+        self.servers.iter().any(|server| server.is_unfinished())
+            || self
+                .clients
+                .iter()
+                .any(|client| client.awaits_final_response() && client.purpose != RequestPurpose::Abandoned)
             || self.answers.iter().any(|answer| !answer.machine.is_over())
     }
 }

@@ -22,7 +22,7 @@ impl QueueOrRoomVisit {
     }
 
     /// The report, without the caller and the time.
-    pub(crate) fn report(&self, call: CallId, attempt: u32) -> VisitReport {
+    pub(crate) fn build_report(&self, call: CallId, attempt: u32) -> VisitReport {
         let StoredVisit { venue, round, agents, has_wrong_pin, is_moderator, is_muted, .. } = self.at.clone();
         VisitReport {
             call: call.to_string(),
@@ -41,8 +41,8 @@ impl QueueOrRoomVisit {
     }
 
     /// The last report, with the `agent` that has taken the caller.
-    pub(crate) fn farewell(&self, call: CallId, attempt: u32, agent: Option<&str>) -> Effect {
+    pub(crate) fn build_last_report(&self, call: CallId, attempt: u32, agent: Option<&str>) -> Effect {
         let agents = Vec::from_iter(agent.map(str::to_owned));
-        Effect::Visit(Box::new(VisitReport { has_left: true, agents, ..self.report(call, attempt) }))
+        Effect::Visit(Box::new(VisitReport { has_left: true, agents, ..self.build_report(call, attempt) }))
     }
 }

@@ -17,7 +17,7 @@ pub(crate) fn answer_offer(core: &mut CommonState, request: &IncomingRequest) ->
     if core.setup.invite.is_none() {
         return answer_in_session(core, request, &offer);
     }
-    let caller_leg = core.paths[request.path].leg(MediaSide::A);
+    let caller_leg = core.leg_pairs[request.path].leg(MediaSide::A);
     let is_unanswered = core.caller.as_ref().is_some_and(|caller| {
         core.has_caller_left() || caller_leg.negotiation == Negotiation::PartyRequest { transaction: caller.server }
     });
@@ -32,8 +32,8 @@ pub(crate) fn answer_offer(core: &mut CommonState, request: &IncomingRequest) ->
 }
 
 fn answer_in_session(core: &mut CommonState, request: &IncomingRequest, offer: &Bytes) -> Result<Bytes, SdpError> {
-    let other_leg = core.paths[request.path].leg_mut(request.side.other());
-    let answer = core.media.answer_at_relay(&mut core.out, request.side, offer, other_leg.is_outdated)?;
+    let other_leg = core.leg_pairs[request.path].leg_mut(request.side.other());
+    let answer = core.media.answer_at_relay(&mut core.effects, request.side, offer, other_leg.is_outdated)?;
     other_leg.is_outdated |= answer.changes_session;
     Ok(answer.sdp)
 }
@@ -44,14 +44,14 @@ fn answer_in_early_session(
     request: &IncomingRequest,
     offer: &Bytes,
 ) -> Result<Bytes, SdpError> {
-    let early = core.paths[request.path].early.clone().ok_or(SdpError::NoOffer)?;
-    if core.paths.len() > 1 && core.media.legs[MediaSide::B.index()].remote.as_ref() != Some(&early) {
+    let early = core.leg_pairs[request.path].early_sdp.clone().ok_or(SdpError::NoOffer)?;
+    if core.leg_pairs.len() > 1 && core.media.legs[MediaSide::B.index()].remote.as_ref() != Some(&early) {
         // The relay has the session of another fork.
-        core.media.repeated(&mut core.out, MediaSide::B, &early)?;
+        core.media.apply_answer_to_own_offer(&mut core.effects, MediaSide::B, &early)?;
     }
     let answer = answer_in_session(core, request, offer)?;
     core.media.close_answered_offer();
-    core.paths[request.path].is_renegotiated = true;
+    core.leg_pairs[request.path].is_renegotiated = true;
     if request.side == MediaSide::B {
         core.note_early_update(request.path);
     }
@@ -66,38 +66,42 @@ fn replace_early_answer(
     offer: &Bytes,
     has_session: bool,
 ) -> Result<Bytes, SdpError> {
-    let early = core.paths[path].early.clone().ok_or(SdpError::NoOffer)?;
-    let standing = if has_session { core.media.received(MediaSide::A).map(Arc::new) } else { core.callers_offer()? };
+    let early = core.leg_pairs[path].early_sdp.clone().ok_or(SdpError::NoOffer)?;
+    let standing = if has_session {
+        core.media.last_received_description(MediaSide::A).map(Arc::new)
+    } else {
+        core.callers_offer()?
+    };
     let mut media = core.media.clone();
-    if !core.paths[path].has_early_update
-        && media.is_secured()
-        && let Some(sent) = core.offered(core.paths[path].invite)
+    if !core.leg_pairs[path].has_early_update
+        && media.may_terminate_srtp()
+        && let Some(sent) = core.pending_sdp_offer(core.leg_pairs[path].invite)
     {
         // Each of a user's phones has had its own keys.
-        media.recall(MediaSide::B, &sent);
+        media.set_last_sent_offer(MediaSide::B, &sent);
     }
     let replacement = media.answer_early_update(MediaSide::B, offer, early, standing)?;
-    let answer = media.last(MediaSide::B).ok_or(SdpError::NoOffer)?;
+    let answer = media.last_sent_sdp(MediaSide::B).ok_or(SdpError::NoOffer)?;
     if has_session {
-        media.answer(&mut core.out, MediaSide::B, &replacement, true, true)?;
+        media.process_answer(&mut core.effects, MediaSide::B, &replacement, true, true)?;
         core.media = media;
-        core.paths[path].is_renegotiated = true;
-        core.paths[path].leg_mut(MediaSide::A).is_outdated = true;
+        core.leg_pairs[path].is_renegotiated = true;
+        core.leg_pairs[path].leg_mut(MediaSide::A).is_outdated = true;
     } else {
-        core.media.keep_sent(MediaSide::B, media);
+        core.media.copy_sent_sdp_from(MediaSide::B, media);
     }
-    core.paths[path].replace_early_sdp(replacement);
+    core.leg_pairs[path].replace_early_sdp(replacement);
     Ok(answer)
 }
 
 impl CommonState {
     /// Notes that both parties of `path` have taken part in an exchange, and so know the current session.
-    pub(super) fn note_exchange(&mut self, path: usize) {
-        for leg in &mut self.paths[path].legs {
+    pub(super) fn note_sdp_exchange(&mut self, path: usize) {
+        for leg in &mut self.leg_pairs[path].legs {
             leg.is_outdated = false;
         }
         if self.setup.invite.is_some() {
-            self.paths[path].is_renegotiated = true;
+            self.leg_pairs[path].is_renegotiated = true;
             self.note_early_update(path);
         }
     }
@@ -105,7 +109,7 @@ impl CommonState {
     /// Notes that the callee of the early dialog `path` has completed a further exchange.
     fn note_early_update(&mut self, path: usize) {
         if let Some(sdp) = self.media.legs[MediaSide::B.index()].remote.clone() {
-            self.paths[path].replace_early_sdp(sdp);
+            self.leg_pairs[path].replace_early_sdp(sdp);
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::core::sip_i;
 use crate::core::transactions::RequestPurpose;
 use crate::effect::{CheckpointKind, Effect};
 use bytes::Bytes;
-use sip::{Message, MessageBuilder, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name, status};
 
 /// The headers that are regenerated, rather than copied, in the resent request.
 const HEADERS_REGENERATED_ON_RESEND: [Name; 6] =
@@ -18,33 +18,45 @@ const LAST_BYE_CSEQ: u32 = 1 << 30;
 
 /// Resends a challenged or refused request, and returns whether that was possible. The code waiting for the
 /// response does not see the challenge. `sent` is the original request.
-pub(crate) fn answer(
+pub(crate) fn answer_challenge(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     client: u32,
     sent: Bytes,
     challenge: &Message,
 ) -> bool {
-    let Some(entry) = core.tx.client(client) else { return false };
-    let (flow, transports, is_fire_and_forget) =
-        (entry.to, entry.transports, entry.purpose == RequestPurpose::FireAndForget);
+    let Some(entry) = core.transactions.client_by_id(client) else { return false };
+    let flow = entry.to;
+    let transports = entry.transports;
+    let is_fire_and_forget = entry.purpose == RequestPurpose::FireAndForget;
     let code = challenge.code().unwrap_or(0);
-    let is_challenged = matches!(code, 401 | 407) && entry.credentials.as_mut().is_some_and(|it| it.accept(challenge));
+    let is_challenged = matches!(code, status::UNAUTHORIZED | status::PROXY_AUTHENTICATION_REQUIRED)
+        && entry.credentials.as_mut().is_some_and(|it| it.accept_challenge(challenge));
     // An INFO exists only for its body.
-    let stripped = if code == 415 && entry.method != Method::Info { sip_i::stripped(&sent) } else { None };
-    let is_out_of_sequence = code == 500 && core.takeover.may_be_out_of_sequence;
+    let stripped = if code == status::UNSUPPORTED_MEDIA_TYPE && entry.method != Method::Info {
+        sip_i::strip_isup(&sent)
+    } else {
+        None
+    };
+    let is_out_of_sequence = code == status::SERVER_INTERNAL_ERROR && core.takeover.may_be_out_of_sequence;
     let skipped_cseq = if is_out_of_sequence { cseq_past_takeover(&sent) } else { None };
     let is_changed = is_challenged || stripped.is_some() || skipped_cseq.is_some();
-    if !is_changed && !transports.is_refused(env, &flow, code, entry.outline.is_within) {
+    if !is_changed && !transports.is_refused(context, &flow, code, entry.summary.is_within) {
         return false;
     }
     let Ok(former) = Message::parse(stripped.unwrap_or(sent)) else { return false };
-    let (method, seed) = (former.method_text(), core.rng.next());
-    let headers = entry.credentials.as_mut().map(|it| it.headers(method, former.uri(), seed)).unwrap_or_default();
+    let method = former.method_text();
+    let seed = core.rng.next_u64();
+    let headers = entry
+        .credentials
+        .as_mut()
+        .map(|it| it.build_authorization_headers(method, former.uri(), seed))
+        .unwrap_or_default();
     let seq = skipped_cseq.unwrap_or_else(|| next_seq(core, &former, is_fire_and_forget));
-    let (branch, spare) = (core.number(), core.number());
+    let branch = core.allocate_transaction_number();
+    let sequence_gap = core.allocate_transaction_number();
     let mut again = MessageBuilder::request_as(method, former.uri());
-    again.add(Name::Via, core.via(env, &flow, branch));
+    again.add(Name::Via, core.build_via(context, &flow, branch));
     for field in former.fields().iter().filter(|field| !HEADERS_REGENERATED_ON_RESEND.contains(&field.name)) {
         again.field_ref(&former, field);
     }
@@ -53,10 +65,10 @@ pub(crate) fn answer(
         again.add(*name, value);
     }
     let bytes = again.finish_with(former.get(Name::ContentType).unwrap_or(""), &former.body());
-    core.tx.renew(env, client, (branch, spare), bytes.clone());
-    let Some(entry) = core.tx.client(client) else { return false };
-    entry.transports = transports.renewed(env, &flow, &bytes, !is_changed);
-    core.out.push_back(entry.transports.send(entry.outline, bytes, flow, client));
+    core.transactions.resend_with_new_branch(context, client, (branch, sequence_gap), bytes.clone());
+    let Some(entry) = core.transactions.client_by_id(client) else { return false };
+    entry.transports = transports.for_replacement_request(context, &flow, &bytes, !is_changed);
+    core.effects.push_back(entry.transports.build_send_effect(entry.summary, bytes, flow, client));
     true
 }
 
@@ -70,7 +82,7 @@ fn cseq_past_takeover(bye: &Bytes) -> Option<u32> {
 fn next_seq(core: &mut CommonState, former: &Message, is_fire_and_forget: bool) -> u32 {
     let transferor = core.change.transferor.as_mut().map(|transferor| &mut transferor.leg);
     let recorders = core.siprec.as_deref_mut().into_iter().flatten().filter_map(|session| session.leg.as_mut());
-    let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).chain(transferor).chain(recorders);
+    let legs = core.leg_pairs.iter_mut().flat_map(|path| &mut path.legs).chain(transferor).chain(recorders);
     let Some(dialog) = legs.map(|leg| &mut leg.dialog).find(|dialog| dialog.has_sent(former)) else {
         // The dialog was discarded, so this request was its last.
         return former.cseq().map_or(1, |cseq| cseq.number.saturating_add(1));
@@ -78,7 +90,7 @@ fn next_seq(core: &mut CommonState, former: &Message, is_fire_and_forget: bool) 
     let reserved = dialog.ceiling();
     let seq = dialog.next_seq();
     if dialog.ceiling() != reserved && !is_fire_and_forget {
-        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+        core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     }
     seq
 }

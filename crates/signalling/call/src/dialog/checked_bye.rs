@@ -9,7 +9,7 @@ use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::effect::MediaSide;
 use sip::dialog::Dialog;
-use sip::{Message, Method};
+use sip::{Message, Method, status};
 use std::time::Duration;
 
 /// How long a BYE to a callee waits for its response: four transmissions over UDP. A needless BYE is harmless, whereas a
@@ -22,53 +22,53 @@ const CHECKED_BYE_TIMEOUT: Duration = Duration::from_secs(4);
 #[must_use]
 pub fn shows_ended_dialog(response: &Message) -> bool {
     match response.code() {
-        Some(481) => true,
-        Some(500) => response.reason_phrase() == b"Unhandled by dialog usages",
+        Some(status::CALL_DOES_NOT_EXIST) => true,
+        Some(status::SERVER_INTERNAL_ERROR) => response.reason_phrase() == b"Unhandled by dialog usages",
         _ => false,
     }
 }
 
 impl CheckedBye {
-    fn send(self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+    fn send_bye(self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
         match self.dialog {
-            CheckedDialog::OfCall { side, why } => core.bye(env, side, &why),
+            CheckedDialog::OfCall { side, why } => core.send_bye(context, side, &why),
             CheckedDialog::FormerCallee(leg) => {
                 let credentials = core.credentials_for(&leg);
                 let request = (Method::Bye, RequestPurpose::FireAndForget);
-                core.request_detached(env, (MediaSide::B, *leg), request, credentials);
+                core.send_request_on_detached_leg(context, (MediaSide::B, *leg), request, credentials);
             }
         }
     }
 }
 
 /// Ends the leg on `side`. If the takeover's re-INVITE is open, its response tells whether the party has left.
-pub(crate) fn end_leg(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, why: &ByeReason) {
-    let is_peer = core.leg(side).is_some_and(|leg| !leg.gone && !leg.is_local()) && !core.is_linked(side);
+pub(crate) fn end_leg(core: &mut CommonState, context: &NodeContextWithTime<'_>, side: MediaSide, why: &ByeReason) {
+    let is_peer = core.leg(side).is_some_and(|leg| !leg.has_hung_up && !leg.is_local()) && !core.is_linked(side);
     let mut client = None;
     if is_peer {
-        let mut open = core.tx.clients.iter().filter(|client| client.is_reinviting());
+        let mut open = core.transactions.clients.iter().filter(|client| client.is_reinviting());
         client = open.find(|client| client.purpose == RequestPurpose::AfterTakeover(side)).map(|client| client.id);
     }
     if is_peer && client.is_none() {
-        let update = OutgoingDialogRequest::new(env, "UPDATE", RequestPurpose::FireAndForget, b"");
-        client = core.request(env, side, update, |_| {});
+        let update = OutgoingDialogRequest::new(context, "UPDATE", RequestPurpose::FireAndForget, b"");
+        client = core.send_dialog_request(context, side, update, |_| {});
     }
     match client {
-        Some(client) => wait_for_response(core, env, client, CheckedDialog::OfCall { side, why: why.clone() }),
-        None => core.bye(env, side, why),
+        Some(client) => wait_for_response(core, context, client, CheckedDialog::OfCall { side, why: why.clone() }),
+        None => core.send_bye(context, side, why),
     }
 }
 
 /// Ends an early dialog that the call's previous node had with a callee, in case the callee has answered that node.
-pub(crate) fn end_former_callee(core: &mut CommonState, env: &NodeContextWithTime<'_>, mut leg: Leg) {
-    core.takeover.stop_adopting(&leg.dialog);
+pub(crate) fn end_former_callee(core: &mut CommonState, context: &NodeContextWithTime<'_>, mut leg: Leg) {
+    core.takeover.stop_adopting_dialogs(&leg.dialog);
     let credentials = core.credentials_for(&leg);
     let request = (Method::Update, RequestPurpose::FireAndForget);
-    let client = core.request_detached(env, (MediaSide::B, leg.clone()), request, credentials);
+    let client = core.send_request_on_detached_leg(context, (MediaSide::B, leg.clone()), request, credentials);
     // The UPDATE has taken one CSeq number, and takes another if it is challenged.
     leg.dialog.next_seq();
     leg.dialog.next_seq();
-    wait_for_response(core, env, client, CheckedDialog::FormerCallee(Box::new(leg)));
+    wait_for_response(core, context, client, CheckedDialog::FormerCallee(Box::new(leg)));
 }
 
 /// Drops the BYE that [`end_former_callee`] has not sent yet in `dialog`. Returns its leg, which has the current CSeq.
@@ -86,17 +86,17 @@ pub(crate) fn withdraw_bye(core: &mut CommonState, dialog: &Dialog) -> Option<Le
     }
 }
 
-fn wait_for_response(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, dialog: CheckedDialog) {
+fn wait_for_response(core: &mut CommonState, context: &NodeContextWithTime<'_>, client: u32, dialog: CheckedDialog) {
     // A caller charges nothing. A node without a lease may send the BYE only in reaction to the response.
     let is_caller = matches!(dialog, CheckedDialog::OfCall { side: MediaSide::A, .. });
     let awaits_transaction = is_caller || core.takeover.may_be_out_of_sequence;
-    let timeout = if awaits_transaction { env.settings.timers.give_up() } else { CHECKED_BYE_TIMEOUT };
-    let bye = CheckedBye { dialog, client, until: env.now.mono + timeout };
+    let timeout = if awaits_transaction { context.settings.timers.give_up() } else { CHECKED_BYE_TIMEOUT };
+    let bye = CheckedBye { dialog, client, until: context.now.mono + timeout };
     core.takeover.unsettled.get_or_insert_default().checked_byes.push(bye);
 }
 
 /// Sends or drops the waiting BYEs that `event` decides, and sends those whose wait is over.
-pub(crate) fn on_event(core: &mut CommonState, env: &NodeContextWithTime<'_>, event: &StateMachineEvent) {
+pub(crate) fn on_event(core: &mut CommonState, context: &NodeContextWithTime<'_>, event: &StateMachineEvent) {
     let Some(unsettled) = &mut core.takeover.unsettled else { return };
     for bye in std::mem::take(&mut unsettled.checked_byes) {
         let mut code = None;
@@ -106,7 +106,9 @@ pub(crate) fn on_event(core: &mut CommonState, env: &NodeContextWithTime<'_>, ev
                 code = message.code();
                 has_hung_up = shows_ended_dialog(message);
             }
-            (StateMachineEvent::Lost { about, .. }, _) if about.client == bye.client => code = Some(408),
+            (StateMachineEvent::Lost { about, .. }, _) if about.client == bye.client => {
+                code = Some(status::REQUEST_TIMEOUT)
+            }
             (StateMachineEvent::Request(request), CheckedDialog::OfCall { side, .. }) => {
                 has_hung_up = request.side == *side && request.message.method() == Method::Bye;
             }
@@ -115,8 +117,8 @@ pub(crate) fn on_event(core: &mut CommonState, env: &NodeContextWithTime<'_>, ev
         if has_hung_up {
             continue;
         }
-        if code >= Some(200) || env.now.mono >= bye.until || core.takeover.is_given_up {
-            bye.send(core, env);
+        if code >= Some(status::OK) || context.now.mono >= bye.until || core.takeover.is_given_up {
+            bye.send_bye(core, context);
         } else {
             core.takeover.unsettled.get_or_insert_default().checked_byes.push(bye);
         }

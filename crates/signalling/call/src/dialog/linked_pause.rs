@@ -19,7 +19,8 @@ const PAUSE_REPORT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of the report to `side`, if that is a linked call and there has been a pause.
 fn report_to(core: &CommonState, side: MediaSide) -> Option<RecordingPauseReportState> {
-    let (report, flow) = (core.media.pauses()?.reports[side.index()], core.paths.first()?.leg(side).flow);
+    let report = core.media.pauses()?.reports[side.index()];
+    let flow = core.leg_pairs.first()?.leg(side).flow;
     (flow.is_between_calls() && flow != ANNOUNCEMENT_PSEUDO_FLOW).then_some(report)
 }
 
@@ -32,40 +33,46 @@ pub(crate) fn is_confirmed(core: &CommonState) -> bool {
             .all(|report| report == RecordingPauseReportState::Confirmed)
 }
 
-/// When [`update`] is due.
+/// When [`send_due_reports`] is due.
 pub(crate) fn poll_timeout(core: &CommonState) -> Option<Instant> {
     let due = |side| if let RecordingPauseReportState::RetryAt(at) = report_to(core, side)? { Some(at) } else { None };
     SIDES.into_iter().filter_map(due).min()
 }
 
 /// Sends the reports that are due, or whose request has timed out.
-pub(crate) fn update(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+pub(crate) fn send_due_reports(core: &mut CommonState, context: &NodeContextWithTime<'_>) {
     for side in SIDES {
         match report_to(core, side) {
             None | Some(RecordingPauseReportState::Confirmed) => continue,
-            Some(RecordingPauseReportState::RetryAt(at)) if env.now.mono < at => continue,
+            Some(RecordingPauseReportState::RetryAt(at)) if context.now.mono < at => continue,
             Some(RecordingPauseReportState::RetryAt(_)) => {
                 core.media.pauses_mut().reports[side.index()] = RecordingPauseReportState::Due
             }
             Some(RecordingPauseReportState::Due | RecordingPauseReportState::Sent(_)) => {}
         }
         // A report must not overtake a request (RFC 3261 §12.2.2), or the 2xx that creates the dialog.
-        let mut requests = core.tx.clients.iter().filter(|client| client.side == side && client.to.is_between_calls());
-        if requests.any(|client| client.is_needed() && client.is_calling()) || core.tx.unacknowledged(side).is_some() {
+        let mut requests =
+            core.transactions.clients.iter().filter(|client| client.side == side && client.to.is_between_calls());
+        if requests.any(|client| client.awaits_final_response() && client.is_calling())
+            || core.transactions.unacknowledged_answer(side).is_some()
+        {
             continue;
         }
         let body = core
             .media
             .pauses_mut()
-            .towards(side)
+            .pauses_to_report_to(side)
             .fold(RECORDING_PAUSE_REPORT_PREFIX.to_owned(), |body, name| body + name.as_str() + "\n");
-        let request = OutgoingDialogRequest::new(env, "OPTIONS", RequestPurpose::FireAndForget, body.as_bytes());
-        if let Some(client) =
-            core.request(env, side, OutgoingDialogRequest { content_type: "text/plain", ..request }, |_| {})
-        {
+        let request = OutgoingDialogRequest::new(context, "OPTIONS", RequestPurpose::FireAndForget, body.as_bytes());
+        if let Some(client) = core.send_dialog_request(
+            context,
+            side,
+            OutgoingDialogRequest { content_type: "text/plain", ..request },
+            |_| {},
+        ) {
             core.media.pauses_mut().reports[side.index()] = RecordingPauseReportState::Sent(client);
             // A node that takes over must use a higher CSeq number.
-            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+            core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
     }
 }
@@ -73,7 +80,7 @@ pub(crate) fn update(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
 /// Notes a response, if it is the final one to a report.
 pub(crate) fn on_response(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     side: MediaSide,
     client: u32,
     code: u16,
@@ -82,7 +89,7 @@ pub(crate) fn on_response(
         let report = if code < 300 {
             RecordingPauseReportState::Confirmed
         } else {
-            RecordingPauseReportState::RetryAt(env.now.mono + PAUSE_REPORT_RETRY_INTERVAL)
+            RecordingPauseReportState::RetryAt(context.now.mono + PAUSE_REPORT_RETRY_INTERVAL)
         };
         core.media.pauses_mut().reports[side.index()] = report;
     }
@@ -98,8 +105,8 @@ pub(crate) fn on_request(core: &mut CommonState, side: MediaSide, request: &Mess
         core.media.pauses_mut().reports[side.index()] = RecordingPauseReportState::Due;
     }
     let body = request.body();
-    let text = std::str::from_utf8(&body).ok().filter(|_| request.method() == Method::Options);
+    let text = if request.method() == Method::Options { std::str::from_utf8(&body).ok() } else { None };
     let Some(accounts) = text.and_then(|text| text.strip_prefix(RECORDING_PAUSE_REPORT_PREFIX)) else { return false };
-    core.media.follow_pauses(&mut core.out, side, accounts.lines().map(str::to_owned).collect());
+    core.media.set_pauses_of_linked_calls(&mut core.effects, side, accounts.lines().map(str::to_owned).collect());
     true
 }

@@ -13,10 +13,15 @@ use primitives::clock::Now;
 use routing::plan::essential::EssentialCall;
 use routing::{AttemptTarget, CallOrigin, Query, Refusal};
 use sip::digest::Challenge;
-use sip::{Flow, Message, Method};
+use sip::{Flow, Message, Method, status};
 
 /// The responses to a caller ID that is not signed as the trunk requires (RFC 8224 §6.2.2).
-const STIR_STATUS_CODES: [u16; 4] = [428, 436, 437, 438];
+const STIR_STATUS_CODES: [u16; 4] = [
+    status::USE_IDENTITY_HEADER,
+    status::BAD_IDENTITY_INFO,
+    status::UNSUPPORTED_CREDENTIAL,
+    status::INVALID_IDENTITY_HEADER,
+];
 const PLACEHOLDER_RELAY_PORT: u16 = 20_000;
 
 /// How far a call got.
@@ -79,7 +84,7 @@ fn run_invite(cx: &NodeContext<'_>, now: Now, invite: Option<Message>, flow: Flo
             return end;
         }
     }
-    progress.finish()
+    progress.into_result()
 }
 
 /// What a call has done so far.
@@ -119,11 +124,11 @@ impl DryRunProgress {
                 let reply = ExternalQueryReply::Lookup(lookup::Outcome::Answered(lookup::Answer::no_data()));
                 return Some(Input::Replied { id, reply: Box::new(reply) });
             }
-            Effect::Send { bytes, outline, .. } if outline.method == Method::Invite => match outline.code {
+            Effect::Send { bytes, outline: summary, .. } if summary.method == Method::Invite => match summary.code {
                 None => {
                     self.end = Some(self.target.take().map_or(DryRunEnd::Accepted, |(to, _)| DryRunEnd::Offered(to)))
                 }
-                Some(401) => {
+                Some(status::UNAUTHORIZED) => {
                     let challenge = Message::parse(bytes).ok().and_then(|response| Challenge::choose(&response));
                     self.end = Some(DryRunEnd::Challenged(challenge));
                 }
@@ -137,7 +142,7 @@ impl DryRunProgress {
         None
     }
 
-    fn finish(self) -> DryRunEnd {
+    fn into_result(self) -> DryRunEnd {
         if self.is_turned_away {
             return DryRunEnd::TurnedAway;
         }

@@ -1,7 +1,7 @@
 //! The peers of a dry run. They do all that their rows ask for, and offer every codec that could matter.
 
 use crate::context::LocalListeners;
-use crate::identity::asserted::escaped;
+use crate::identity::asserted::escape_user_part;
 use crate::input::NextHop;
 use routing::plan::essential::EssentialCall;
 use routing::{AttemptTarget, CallOrigin, View};
@@ -92,8 +92,12 @@ pub(super) fn write_invite(call: &EssentialCall<'_>, flow: &Flow, challenge: Opt
     };
     let tech_prefix = ingress.map(|ingress| ingress.tech_prefix.to_string()).unwrap_or_default();
     let host = tenant.map_or_else(|| flow.local.to_string(), |tenant| format!("{tenant}.switch.invalid"));
-    let uri = format!("sip:{}@{host}", escaped(&format!("{tech_prefix}{}", call.called)));
-    let from = format!("sip:{}@{}", escaped(if call.caller.is_empty() { "unknown" } else { call.caller }), flow.remote);
+    let uri = format!("sip:{}@{host}", escape_user_part(&format!("{tech_prefix}{}", call.called)));
+    let from = format!(
+        "sip:{}@{}",
+        escape_user_part(if call.caller.is_empty() { "unknown" } else { call.caller }),
+        flow.remote
+    );
     let mut builder = MessageBuilder::request(Method::Invite, &uri)
         .header(Name::Via, format_args!("SIP/2.0/{} {};branch=z9hG4bK1", flow.transport.via_token(), flow.remote))
         .header(Name::MaxForwards, 70)
@@ -166,9 +170,11 @@ pub(super) fn find_hops(locals: &LocalListeners, target: &AttemptTarget) -> Smal
         (matches!(transport, Transport::Ws | Transport::Wss), transport.is_secure() != prefers_tls)
     };
     let Some(listener) = locals.sip.iter().min_by_key(|it| rank(it.transport)) else { return SmallVec::new() };
-    let (transport, remote) = (listener.transport, placeholder_address(listener.bound.ip(), 5062));
+    let transport = listener.transport;
+    let remote = placeholder_address(listener.bound.ip(), 5062);
     let flow = Flow { connection: u64::from(transport.is_reliable()), ..Flow::new(transport, listener.bound, remote) };
-    let (host, uri) = (remote.to_string().into(), Some(format!("sip:phone@{remote}").into()));
+    let host = remote.to_string().into();
+    let uri = Some(format!("sip:phone@{remote}").into());
     [NextHop { gateway: None, host, uri, route: None, transport, remote, flow: Some(flow), q: 1_000 }].into()
 }
 
@@ -183,7 +189,7 @@ fn to_hop(locals: &LocalListeners, trunk: &Trunk, gateway: &Gateway) -> NextHop 
     let (host, port) = first_hop.host_port();
     let port = port.unwrap_or(transport.default_port());
     let remote = host.parse().map(|ip| SocketAddr::new(ip, port)).unwrap_or_else(|_| {
-        let allowed = locals.for_trunk(Some(trunk));
+        let allowed = locals.filter_for_trunk(Some(trunk));
         let listener = allowed.sip.iter().find(|listener| listener.transport == transport);
         placeholder_address(listener.map_or(PLACEHOLDER_IPV4.into(), |listener| listener.bound.ip()), port)
     });
@@ -191,7 +197,7 @@ fn to_hop(locals: &LocalListeners, trunk: &Trunk, gateway: &Gateway) -> NextHop 
         gateway: Some(gateway.address.clone()),
         host: gateway.address.clone(),
         uri: None,
-        route: proxy.map(|proxy| NextHop::route_through(proxy, transport)),
+        route: proxy.map(|proxy| NextHop::outbound_proxy_route(proxy, transport)),
         transport,
         remote,
         flow: None,
@@ -201,10 +207,11 @@ fn to_hop(locals: &LocalListeners, trunk: &Trunk, gateway: &Gateway) -> NextHop 
 
 /// Whether the node can send to a hop, by the choice that a real INVITE makes.
 pub(super) fn has_listener(locals: &LocalListeners, trunk: Option<&Arc<Trunk>>, hop: &NextHop) -> bool {
-    hop.flow.is_some() || locals.for_trunk(trunk.map(|trunk| &**trunk)).pick(hop.transport, hop.remote).is_some()
+    hop.flow.is_some()
+        || locals.filter_for_trunk(trunk.map(|trunk| &**trunk)).pick_listener(hop.transport, hop.remote).is_some()
 }
 
 pub(super) fn is_reachable(locals: &LocalListeners, trunk: &Trunk, gateway: &Gateway) -> bool {
     let hop = to_hop(locals, trunk, gateway);
-    locals.for_trunk(Some(trunk)).pick(hop.transport, hop.remote).is_some()
+    locals.filter_for_trunk(Some(trunk)).pick_listener(hop.transport, hop.remote).is_some()
 }

@@ -70,7 +70,7 @@ pub enum SiprecFailure {
 impl SiprecFailure {
     /// The `result` label in metrics.
     #[must_use]
-    pub const fn label(self) -> &'static str {
+    pub const fn metric_label(self) -> &'static str {
         match self {
             Self::Unreachable => "unreachable",
             Self::Timeout => "timeout",

@@ -38,18 +38,19 @@ pub(crate) struct CopiedInviteDetails<'a> {
 }
 
 impl<'a> CopiedInviteDetails<'a> {
-    pub(crate) fn of(invite: &'a Message) -> Self {
+    pub(crate) fn from_invite(invite: &'a Message) -> Self {
         let from = invite.from().map_or("", |from| from.display);
         // Copy the name from From, because some carriers read only the asserted identity.
         let known = if wants_privacy(invite) { "" } else { from };
-        let asserted = asserted(invite);
+        let asserted = asserted_identities(invite);
         let named = asserted.iter().map(|identity| identity.display).find(|name| !name.is_empty());
         let has_tel =
             asserted.len() > 1 && asserted.iter().filter_map(NameAddr::parsed_uri).any(|it| it.scheme == Scheme::Tel);
         let uris = asserted.iter().copied().chain(invite.from()).filter_map(|address| address.parsed_uri());
         let (category, category_after_host) = first_category(uris).unwrap_or_default();
-        let parameters =
-            Uri::parse(invite.uri()).map(|uri| parameters(&uri, &CALLED_NUMBER_URI_PARAMETERS)).unwrap_or_default();
+        let parameters = Uri::parse(invite.uri())
+            .map(|uri| known_uri_parameters(&uri, &CALLED_NUMBER_URI_PARAMETERS))
+            .unwrap_or_default();
         let asserted = named.unwrap_or(known);
         Self { from, asserted, category, category_after_host, has_tel, parameters, ..Self::default() }
     }
@@ -57,9 +58,9 @@ impl<'a> CopiedInviteDetails<'a> {
     /// The caller's asserted address, after its display `name`. The category is a parameter of a telephone
     /// number (3GPP TS 24.229). In any other user part, it would be read as part of the name.
     pub(crate) fn asserted_address(&self, name: &str, user: &str, host: &str) -> String {
-        let mark = phone_mark(user);
+        let mark = user_phone_parameter(user);
         let (in_user, after_host) = if mark.is_empty() { ("", &*self.category) } else { (&*self.category, "") };
-        let user = escaped(user);
+        let user = escape_user_part(user);
         [name, "<sip:", &user, in_user, &self.verstat, "@", host, mark, after_host, &self.category_after_host, ">"]
             .concat()
     }
@@ -67,15 +68,15 @@ impl<'a> CopiedInviteDetails<'a> {
 
 /// The category parameters of the first URI that has any: those for the number, and those that stay behind the host.
 fn first_category<'u>(mut uris: impl Iterator<Item = Uri<'u>>) -> Option<(String, String)> {
-    let uri = uris.find(|uri| !parameters(uri, &CALLER_CATEGORY_PARAMETERS).is_empty())?;
+    let uri = uris.find(|uri| !known_uri_parameters(uri, &CALLER_CATEGORY_PARAMETERS).is_empty())?;
     if uri.scheme != Scheme::Tel && uri.params.has("isup-oli") {
-        return Some((parameters(&uri, &["cpc", "oli"]), parameters(&uri, &["isup-oli"])));
+        return Some((known_uri_parameters(&uri, &["cpc", "oli"]), known_uri_parameters(&uri, &["isup-oli"])));
     }
-    Some((parameters(&uri, &CALLER_CATEGORY_PARAMETERS), String::new()))
+    Some((known_uri_parameters(&uri, &CALLER_CATEGORY_PARAMETERS), String::new()))
 }
 
 /// The sender's asserted identities: P-Asserted-Identity, or the headers that older user agents use instead.
-pub(crate) fn asserted(message: &Message) -> SmallVec<[NameAddr<'_>; MAX_ASSERTED_IDENTITIES]> {
+pub(crate) fn asserted_identities(message: &Message) -> SmallVec<[NameAddr<'_>; MAX_ASSERTED_IDENTITIES]> {
     for name in [Name::PAssertedIdentity, Name::PPreferredIdentity] {
         let found: SmallVec<_> =
             message.values(name).filter_map(NameAddr::parse).take(MAX_ASSERTED_IDENTITIES).collect();
@@ -83,12 +84,12 @@ pub(crate) fn asserted(message: &Message) -> SmallVec<[NameAddr<'_>; MAX_ASSERTE
             return found;
         }
     }
-    remote_party(message).into_iter().collect()
+    remote_party_id(message).into_iter().collect()
 }
 
 /// The Remote-Party-ID value that describes the message's sender (draft-ietf-sip-privacy-04). Cisco and older Asterisk
 /// use this header in place of P-Asserted-Identity.
-fn remote_party(message: &Message) -> Option<NameAddr<'_>> {
+fn remote_party_id(message: &Message) -> Option<NameAddr<'_>> {
     let other = if message.is_request() { "called" } else { "calling" };
     let is_sender = |address: &NameAddr<'_>| {
         address.params.get("party").is_none_or(|party| !party.trim_matches('"').eq_ignore_ascii_case(other))
@@ -104,7 +105,7 @@ pub(crate) fn caller_id(uri: &Uri<'_>, notation: &PeerNumberNotation) -> Option<
 
 /// The asserted number: the first one that is a valid international number, or else the first identity's user part.
 pub(crate) fn asserted_number(message: &Message, notation: &PeerNumberNotation) -> Option<String> {
-    let asserted = asserted(message);
+    let asserted = asserted_identities(message);
     let users = || asserted.iter().filter_map(|identity| caller_id(&identity.parsed_uri()?, notation));
     users().find(|user| trunk::translate::shown(user, notation).is_some()).or_else(|| users().next())
 }
@@ -135,7 +136,7 @@ pub(crate) fn wants_privacy(message: &Message) -> bool {
         }
     };
     by_header
-        || remote_party(message).is_some_and(by_party)
+        || remote_party_id(message).is_some_and(by_party)
         || message.is_request() && message.from().is_some_and(by_name)
 }
 
@@ -169,16 +170,16 @@ const CALLED_NUMBER_URI_PARAMETERS: [&str; 7] =
 const CALLER_CATEGORY_PARAMETERS: [&str; 3] = ["cpc", "oli", "isup-oli"];
 
 /// The `known` parameters of a URI's number, each with its `;`. Some peers put them after the host.
-pub(crate) fn parameters(uri: &Uri<'_>, known: &[&str]) -> String {
+pub(crate) fn known_uri_parameters(uri: &Uri<'_>, known: &[&str]) -> String {
     let of_number = uri.user.and_then(|user| user.split_once(';')).map_or("", |(_, params)| params);
-    let mut out = String::new();
+    let mut effects = String::new();
     for (name, value) in Params::new(of_number).iter().chain(uri.params.iter()) {
         if known.iter().any(|known| known.eq_ignore_ascii_case(name)) {
             let (sign, value) = value.map_or(("", ""), |value| ("=", value));
-            out.extend([";", name, sign, value]);
+            effects.extend([";", name, sign, value]);
         }
     }
-    out
+    effects
 }
 
 /// The host of `host:port`. From, To and similar headers have no port (RFC 3261 §19.1.1, table 1).
@@ -188,7 +189,7 @@ pub(crate) fn host_of(address: &str) -> &str {
 
 /// Returns `;user=phone` if `user` is a global number, and otherwise an empty string. A number without `+` would need a
 /// context (RFC 3966 §5.1.4).
-pub(crate) fn phone_mark(user: &str) -> &'static str {
+pub(crate) fn user_phone_parameter(user: &str) -> &'static str {
     let number = user.split(';').next().and_then(|user| user.strip_prefix('+')).unwrap_or("");
     // A porting prefix after the country code may be hexadecimal.
     let are_digits = number.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'A'..=b'F'));
@@ -196,7 +197,7 @@ pub(crate) fn phone_mark(user: &str) -> &'static str {
 }
 
 /// Formats a display name with its trailing space. It is quoted unless it consists of tokens (RFC 3261 §25.1).
-pub(crate) fn name_before(display: &str) -> Cow<'_, str> {
+pub(crate) fn format_display_name(display: &str) -> Cow<'_, str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b" -.!%*_+`'~".contains(&byte);
     match display {
         "" | "\"\"" => Cow::Borrowed(""),
@@ -206,19 +207,19 @@ pub(crate) fn name_before(display: &str) -> Cow<'_, str> {
 }
 
 /// Escapes text for the user part of a URI, where characters such as `#` are not allowed (RFC 3261 §25.1).
-pub(crate) fn escaped(user: &str) -> Cow<'_, str> {
+pub(crate) fn escape_user_part(user: &str) -> Cow<'_, str> {
     if user.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'+') {
         return Cow::Borrowed(user);
     }
-    let mut out = String::with_capacity(user.len());
+    let mut effects = String::with_capacity(user.len());
     for byte in user.bytes() {
         if byte.is_ascii_alphanumeric() || b"-_.!~*'()&=+$,;?/".contains(&byte) {
-            out.push(char::from(byte));
+            effects.push(char::from(byte));
         } else {
-            let _ = write!(out, "%{byte:02X}");
+            let _ = write!(effects, "%{byte:02X}");
         }
     }
-    Cow::Owned(out)
+    Cow::Owned(effects)
 }
 
 /// How user addresses are rewritten for a recipient: with our host, and with numbers in the recipient's notation.
@@ -234,22 +235,24 @@ pub(crate) struct UserAddressRewrite<'a> {
 
 impl UserAddressRewrite<'_> {
     /// Converts the number in a URI's user part to the recipient's notation, keeping its parameters.
-    fn user(&self, user: &str) -> String {
+    fn convert_user_part(&self, user: &str) -> String {
         let (number, parameters) = user.split_at(user.find(';').unwrap_or(user.len()));
         [&*trunk::translate::restated(number, &self.from, &self.to), parameters].concat()
     }
 }
 
 /// Rewrites an address with our host, keeping its header parameters. `None` if it cannot be parsed.
-pub(crate) fn at_host(address: &NameAddr<'_>, to: &UserAddressRewrite<'_>) -> Option<String> {
+pub(crate) fn rewrite_with_own_host(address: &NameAddr<'_>, to: &UserAddressRewrite<'_>) -> Option<String> {
     let uri = address.parsed_uri()?;
-    let name = name_before(address.display);
+    let name = format_display_name(address.display);
     let params = address.params.as_str();
     // An anonymous address stays anonymous.
     if uri.scheme == Scheme::Tel && uri.user.is_some_and(|number| !number.starts_with('+')) {
         // A local number means nothing outside its sender's network (RFC 3966 §5.1.5).
-        let user = to.user(&uri.number()?);
-        return Some([&name, "<sip:", &escaped(&user), "@", to.host, phone_mark(&user), ">", params].concat());
+        let user = to.convert_user_part(&uri.number()?);
+        return Some(
+            [&name, "<sip:", &escape_user_part(&user), "@", to.host, user_phone_parameter(&user), ">", params].concat(),
+        );
     }
     if uri.scheme == Scheme::Tel || uri.host.ends_with(".invalid") {
         return Some([&name, "<", address.uri, ">", params].concat());
@@ -257,12 +260,12 @@ pub(crate) fn at_host(address: &NameAddr<'_>, to: &UserAddressRewrite<'_>) -> Op
     if !matches!(uri.scheme, Scheme::Sip | Scheme::Sips) {
         return None;
     }
-    let user = to.user(uri.user.unwrap_or(""));
+    let user = to.convert_user_part(uri.user.unwrap_or(""));
     let user = &*user;
     let at = if user.is_empty() { "" } else { "@" };
     // Keep `cause`, the redirection reason (RFC 4458). Other parameters concern routing to the host that was removed.
     let cause = uri.params.get("cause").map(|cause| [";cause=", cause].concat()).unwrap_or_default();
-    let mark = if uri.is_phone() && uri.user == Some(user) { ";user=phone" } else { phone_mark(user) };
+    let mark = if uri.is_phone() && uri.user == Some(user) { ";user=phone" } else { user_phone_parameter(user) };
     let sign = if uri.headers.is_empty() { "" } else { "?" };
     Some([&name, "<sip:", user, at, to.host, mark, &cause, sign, uri.headers, ">", params].concat())
 }
@@ -326,7 +329,7 @@ mod tests {
 
     #[test]
     fn called_number_parameters_are_forwarded() {
-        let parameters = |uri| CopiedInviteDetails::of(&invite(uri, "x: y")).parameters;
+        let parameters = |uri| CopiedInviteDetails::from_invite(&invite(uri, "x: y")).parameters;
         assert_eq!(parameters("sip:+1202;npdi;rn=+1201;isub=1@h;user=phone"), ";npdi;rn=+1201");
         assert_eq!(parameters("sip:+1202@h;user=phone;npdi;rn=+1201"), ";npdi;rn=+1201");
         assert_eq!(parameters("tel:+1202;tgrp=a;trunk-context=b.example"), ";tgrp=a;trunk-context=b.example");
@@ -335,7 +338,7 @@ mod tests {
 
     #[test]
     fn the_category_of_the_callers_line_is_found_with_its_number() {
-        let category = |headers| CopiedInviteDetails::of(&invite("sip:b@h", headers)).category;
+        let category = |headers| CopiedInviteDetails::from_invite(&invite("sip:b@h", headers)).category;
         assert_eq!(
             category("P-Asserted-Identity: <sip:+1202@h;user=phone;cpc=ordinary>, <tel:+1202;cpc=x>"),
             ";cpc=ordinary"
@@ -347,8 +350,9 @@ mod tests {
     #[test]
     fn rewritten_addresses_lose_their_host_and_routing_parameters() {
         let usual = PeerNumberNotation::default();
-        let moved =
-            |text: &str| at_host(&NameAddr::parse(text)?, &UserAddressRewrite { host: "us", from: usual, to: usual });
+        let moved = |text: &str| {
+            rewrite_with_own_host(&NameAddr::parse(text)?, &UserAddressRewrite { host: "us", from: usual, to: usual })
+        };
         for (text, written) in [
             ("<sip:+4420@pbx:5070;transport=tcp>;reason=user-busy", "<sip:+4420@us;user=phone>;reason=user-busy"),
             ("sip:101@pbx;privacy=full", "<sip:101@us>;privacy=full"),
@@ -369,7 +373,7 @@ mod tests {
     #[test]
     fn only_international_numbers_are_marked_as_numbers() {
         assert_eq!(
-            ["+4420", "+4420;npdi", "4420", "+", "alice", "112"].map(phone_mark).map(|mark| !mark.is_empty()),
+            ["+4420", "+4420;npdi", "4420", "+", "alice", "112"].map(user_phone_parameter).map(|mark| !mark.is_empty()),
             [true, true, false, false, false, false]
         );
     }

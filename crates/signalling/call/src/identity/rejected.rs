@@ -13,12 +13,12 @@ pub fn record_wrong_credentials(view: &View, exchange: &DigestExchange<'_>, name
     exchange
         .monitor
         .rejections
-        .reject(exchange.now, describe(view, exchange, (name, &[]), AuthRejectionReason::WrongPassword));
+        .reject(exchange.now, describe_rejection(view, exchange, (name, &[]), AuthRejectionReason::WrongPassword));
 }
 
 /// Describes a request that failed authentication. Its customer is that of the user `name` if that exists, or else the
 /// first of `trunks`, which have its address, or else the account whose DID is its caller ID.
-pub(super) fn describe(
+pub(super) fn describe_rejection(
     view: &View,
     exchange: &DigestExchange<'_>,
     (name, trunks): (&str, &[Arc<Trunk>]),
@@ -43,8 +43,9 @@ pub(super) fn describe(
         let number: E164 = format!("+{}", caller.as_deref()?.trim_start_matches(['+', '0'])).parse().ok()?;
         Some(CustomerMetricLabels { account: view.number(number)?.account.clone(), trunk: None })
     };
-    let customer = sender.map(|sender| sender.customer()).or_else(by_did).unwrap_or_default();
-    let (address, method) = (exchange.peer.address.to_canonical(), request.method().token());
+    let customer = sender.map(|sender| sender.customer_metric_labels()).or_else(by_did).unwrap_or_default();
+    let address = exchange.peer.address.to_canonical();
+    let method = request.method().token();
     let source = rejections::AuthRejectionKey { address, method, reason, user, customer };
     rejections::AuthRejection { source, caller: caller.map(Into::into), request: exchange.request_hash() }
 }

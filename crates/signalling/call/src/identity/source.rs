@@ -17,17 +17,20 @@ pub(crate) enum TrunkOrUser {
 
 impl TrunkOrUser {
     /// The SIP user or trunk that a checkpoint names.
-    pub(crate) fn named(view: &View, name: &str, is_user: bool) -> Self {
-        view.user(name).filter(|_| is_user).cloned().map_or_else(|| Self::Trunk(trunk_named(view, name)), Self::User)
+    pub(crate) fn from_stored_name(view: &View, name: &str, is_user: bool) -> Self {
+        if is_user && let Some(user) = view.user(name) {
+            return Self::User(user.clone());
+        }
+        Self::Trunk(trunk_named(view, name))
     }
 
     /// The trunk or SIP user, as identified in the SIP trace.
-    pub(crate) fn party(&self) -> SourceOrDestination {
+    pub(crate) fn to_trace_party(&self) -> SourceOrDestination {
         self.user_name().map_or_else(|| SourceOrDestination::Trunk(self.name().clone()), SourceOrDestination::Line)
     }
 
     /// The party as a routing origin.
-    pub(crate) fn origin(&self) -> CallOrigin<'_> {
+    pub(crate) fn to_routing_origin(&self) -> CallOrigin<'_> {
         match self {
             Self::Trunk(trunk) => CallOrigin::Trunk(trunk),
             Self::User(user) => CallOrigin::User(user),
@@ -35,7 +38,7 @@ impl TrunkOrUser {
     }
 
     /// The party as the destination of a DID.
-    pub(crate) fn destination(&self) -> Destination {
+    pub(crate) fn to_did_destination(&self) -> Destination {
         match self {
             Self::Trunk(trunk) => Destination::Trunk(trunk.name.clone()),
             Self::User(user) => Destination::User(user.name.clone()),
@@ -56,7 +59,7 @@ impl TrunkOrUser {
     }
 
     /// Creates the `TrunkOrUser` for the trunk or SIP user of an attempt's `target`.
-    pub(crate) fn at(target: &AttemptTarget) -> Self {
+    pub(crate) fn from_attempt_target(target: &AttemptTarget) -> Self {
         match target {
             AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk) => Self::Trunk(trunk.clone()),
             AttemptTarget::User(user) => Self::User(user.clone()),
@@ -73,7 +76,7 @@ impl TrunkOrUser {
 
     /// The trunk or SIP user against which the party's channels are counted. `None` for a SIP user that has no channel
     /// limit of its own and shares none with its account, and for the origin of a test call.
-    pub(crate) fn place(&self, view: &View) -> Option<AttemptTarget> {
+    pub(crate) fn channel_limit_target(&self, view: &View) -> Option<AttemptTarget> {
         let has_pool = |user: &User| {
             user.account.as_ref().is_some_and(|account| view.pool(account).is_some())
                 || view.find_pool(routing::view::PoolKind::Line, &user.name).is_some()
@@ -90,31 +93,31 @@ impl TrunkOrUser {
     }
 
     /// The party's `trunk` label in metrics.
-    pub(crate) fn metric(&self) -> Arc<str> {
+    pub(crate) fn trunk_metric_label(&self) -> Arc<str> {
         self.trunk().map_or_else(|| Arc::from("user"), |trunk| trunk.name.clone())
     }
 
     /// The party in the metrics per customer.
-    pub(crate) fn customer(&self) -> CustomerMetricLabels {
+    pub(crate) fn customer_metric_labels(&self) -> CustomerMetricLabels {
         CustomerMetricLabels {
-            account: self.origin().account().cloned(),
+            account: self.to_routing_origin().account().cloned(),
             trunk: self.trunk().map(|trunk| trunk.name.clone()),
         }
     }
 
     /// Whether the party is authenticated by digest, from any address.
-    pub(crate) fn roams(&self) -> bool {
+    pub(crate) fn may_use_any_address(&self) -> bool {
         self.trunk().is_none_or(|trunk| trunk.ingress.as_ref().is_some_and(|ingress| ingress.from.is_empty()))
     }
 
     /// Whether the party registers with us, and therefore reconnects by itself after losing its connection.
-    pub(crate) fn registers(&self) -> bool {
+    pub(crate) fn registers_with_us(&self) -> bool {
         self.trunk().is_none_or(|trunk| trunk.registers())
     }
 
     /// Whether the party is a trunk with a known TLS certificate name (configured, or that of a TLS gateway), so that
     /// any node can open a TLS connection to it.
-    pub(crate) fn is_certified(&self) -> bool {
+    pub(crate) fn has_certificate_name(&self) -> bool {
         let Some(trunk) = self.trunk() else { return false };
         let is_secure = |egress: &Egress| egress.gateways.iter().any(|gateway| gateway.transport == Transport::Tls);
         trunk.ingress.as_ref().is_some_and(|ingress| ingress.certificate.is_some())
@@ -128,13 +131,13 @@ impl TrunkOrUser {
 
     /// Whether the party is a trunk that needs nothing but this source address to authenticate.
     pub(crate) fn is_identified_by(&self, address: std::net::IpAddr) -> bool {
-        let trunk = self.trunk().filter(|_| !self.is_unverified_at(address));
+        let trunk = if self.is_unverified_at(address) { None } else { self.trunk() };
         let Some(ingress) = trunk.and_then(|trunk| trunk.ingress.as_ref()) else { return false };
-        ingress.ha1.is_none() && !self.is_certified() && ingress.from.iter().any(|block| block.holds(address))
+        ingress.ha1.is_none() && !self.has_certificate_name() && ingress.from.iter().any(|block| block.holds(address))
     }
 
     /// Whether it is one of our customers, so that any call that it places is routed through this switch.
-    pub(crate) fn dials_through_us(&self) -> bool {
+    pub(crate) fn is_customer(&self) -> bool {
         self.trunk().is_none_or(|trunk| {
             trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some())
                 && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())
@@ -142,7 +145,7 @@ impl TrunkOrUser {
     }
 
     /// The party's SRTP policy.
-    pub(crate) fn srtp(&self) -> Srtp {
+    pub(crate) fn srtp_policy(&self) -> Srtp {
         match self {
             Self::Trunk(trunk) => trunk.srtp,
             Self::User(user) => user.srtp,
@@ -150,8 +153,8 @@ impl TrunkOrUser {
     }
 
     /// The name of the party's account; empty if it has none.
-    pub(crate) fn account(&self) -> Arc<str> {
-        self.origin().account().cloned().unwrap_or_default()
+    pub(crate) fn account_name(&self) -> Arc<str> {
+        self.to_routing_origin().account().cloned().unwrap_or_default()
     }
 }
 

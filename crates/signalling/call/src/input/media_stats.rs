@@ -27,7 +27,7 @@ pub struct MediaSideStats {
     pub unsent: u32,
     /// Interarrival jitter in milliseconds (RFC 3550 §6.4.1).
     pub jitter_ms: f32,
-    /// Estimated listening quality apart from gaps, 1.0–4.5 (ITU-T G.107), 0 if unknown. See [`MediaStats::mos`].
+    /// Estimated listening quality apart from gaps, 1.0–4.5 (ITU-T G.107), 0 if unknown. See [`MediaStats::mos_including_gaps`].
     pub mos: f32,
     /// The total of its [`AudioGaps`], in milliseconds.
     pub silent_ms: u32,
@@ -65,7 +65,7 @@ pub struct MediaStats {
 impl MediaStats {
     /// The statistics of one side.
     #[must_use]
-    pub const fn side(&self, side: MediaSide) -> &MediaSideStats {
+    pub const fn side_stats(&self, side: MediaSide) -> &MediaSideStats {
         match side {
             MediaSide::A => &self.a,
             MediaSide::B => &self.b,
@@ -78,15 +78,15 @@ impl MediaStats {
 
     /// The MOS of a side's leg including its gaps; 0 if it is unknown, as in a call without any media.
     #[must_use]
-    pub fn mos(&self, side: MediaSide) -> f32 {
-        let MediaSideStats { packets, silent_ms, mos, .. } = *self.side(side);
-        let is_unheard = packets == 0 && silent_ms > 0 && self.side(side.other()).packets > 0;
-        if is_unheard { 1.0 } else { self.lowered(mos, silent_ms) }
+    pub fn mos_including_gaps(&self, side: MediaSide) -> f32 {
+        let MediaSideStats { packets, silent_ms, mos, .. } = *self.side_stats(side);
+        let is_unheard = packets == 0 && silent_ms > 0 && self.side_stats(side.other()).packets > 0;
+        if is_unheard { 1.0 } else { self.lower_mos_for_missing_audio(mos, silent_ms) }
     }
 
     /// Lowers a known MOS for a time without audio. The cube follows the E-model's result for the same share of lost
     /// G.711 packets to within 0.2.
-    pub(crate) fn lowered(&self, mos: f32, missing_ms: u32) -> f32 {
+    pub(crate) fn lower_mos_for_missing_audio(&self, mos: f32, missing_ms: u32) -> f32 {
         if mos == 0.0 || missing_ms == 0 {
             return mos;
         }

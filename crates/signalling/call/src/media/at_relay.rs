@@ -4,9 +4,9 @@
 //! exchange on the other leg, which may be in progress meanwhile.
 
 use crate::effect::{Effect, MediaSide};
-use crate::media::recoding::lists;
+use crate::media::recoding::lists_format;
 use crate::media::services::same_format;
-use crate::media::{Media, bypass, compact};
+use crate::media::{Media, bypass, copy_body};
 use bytes::Bytes;
 use sip::sdp::{
     MediaDescription, MediaDirection, ReplacementStreamFormats, RtpPayloadFormat, SdpError, SessionDescription,
@@ -26,10 +26,12 @@ impl Media {
     /// Whether forwarding an offer would give the other party the same SDP as forwarding its sender's last one. With
     /// the relay, codecs that are not in use do not count: a PBX drops or adds them when it moves its audio.
     pub(crate) fn concerns_one_leg(&self, side: MediaSide, body: &Bytes) -> bool {
-        let (Some(before), Ok(now)) = (self.received(side), SessionDescription::from_bytes(body.clone())) else {
+        let (Some(before), Ok(now)) =
+            (self.last_received_description(side), SessionDescription::from_bytes(body.clone()))
+        else {
             return false;
         };
-        if self.bypasses() {
+        if self.bypasses_relay() {
             return bypass::has_same_content(before.body(), body);
         }
         let now = self.align_offer(side, &now).unwrap_or(now);
@@ -38,8 +40,10 @@ impl Media {
             return false;
         }
         let mut trial = self.clone();
-        let Ok(forwarded_before) = trial.offer_to(side.other(), &before) else { return false };
-        trial.offer_to(side.other(), &now).is_ok_and(|forwarded_now| forwarded_now == forwarded_before)
+        let Ok(forwarded_before) = trial.write_offer_with_allowed_codecs(side.other(), &before) else { return false };
+        trial
+            .write_offer_with_allowed_codecs(side.other(), &now)
+            .is_ok_and(|forwarded_now| forwarded_now == forwarded_before)
     }
 
     /// A party's last SDP and its new offer, each with only the codec in use and the auxiliary formats that the party
@@ -50,7 +54,7 @@ impl Media {
         before: &SessionDescription,
         now: &SessionDescription,
     ) -> Option<(SessionDescription, SessionDescription)> {
-        let sent = self.sent(side)?;
+        let sent = self.last_sent_description(side)?;
         let in_use = first_codec(if self.offerer == side { &sent } else { before })?;
         if !same_format(&first_codec(now)?, &in_use) {
             return None;
@@ -75,10 +79,10 @@ impl Media {
         body: &Bytes,
         is_other_outdated: bool,
     ) -> Result<RelayAnswer, SdpError> {
-        if self.offer.as_ref().is_some_and(|pending| pending.from != side && !pending.answered) {
+        if self.offer.as_ref().is_some_and(|pending| pending.from != side && !pending.is_applied_to_relay) {
             return Err(SdpError::NoOffer);
         }
-        let received = SessionDescription::from_bytes(compact(body))?;
+        let received = SessionDescription::from_bytes(copy_body(body))?;
         let offer = self.align_offer(side, &received).unwrap_or_else(|| received.clone());
         let has_streams = has_live_stream(&offer);
         let changes_session = has_streams && !self.concerns_one_leg(side, body);
@@ -86,12 +90,12 @@ impl Media {
         // A stream with port 0 is answered with port 0 (RFC 3264 §8.2).
         let answer = if has_streams { self.assume_answer(side, &offer, is_assumed)? } else { offer.clone() };
         let sdp = self.write_answer_in_layout(side, &offer, &answer, Some(&received))?;
-        self.set_received(side, &offer, true);
+        self.set_received_sdp(side, &offer, true);
         let mut effects = VecDeque::new();
         if is_assumed {
             self.update_media(&mut effects, side, (&offer, &answer));
         } else {
-            self.move_to(&mut effects, self.ports.clone());
+            self.configure_new_relay(&mut effects, self.ports.clone());
         }
         out.extend(effects.into_iter().filter(|effect| !effect.updates_side(side.other())));
         // The other party's answer to an offer that is under way must not bring back the previous address.
@@ -108,36 +112,37 @@ impl Media {
         offer: &SessionDescription,
         is_changed: bool,
     ) -> Result<SessionDescription, SdpError> {
-        let before = self.received(side).ok_or(SdpError::NoOffer)?;
-        let mut others = self.received(side.other()).ok_or(SdpError::NoOffer)?;
+        let before = self.last_received_description(side).ok_or(SdpError::NoOffer)?;
+        let mut others = self.last_received_description(side.other()).ok_or(SdpError::NoOffer)?;
         let fits = |(offered, others): (MediaDescription<'_>, MediaDescription<'_>)| {
             offered.kind() == others.kind()
                 && (others.is_rejected() || !offered.is_rejected())
-                && (self.is_secured() || answers_keys(&offered, &others))
+                && (self.may_terminate_srtp() || answers_keys(&offered, &others))
         };
         if offer.media_count() != others.media_count() || !offer.medias().zip(others.medias()).all(fits) {
             return Err(SdpError::NoOffer);
         }
         // This applies the codec lists and the SRTP policy.
-        let forwarded = SessionDescription::from_bytes(self.clone().offer_to(side.other(), offer)?)?;
+        let forwarded =
+            SessionDescription::from_bytes(self.clone().write_offer_with_allowed_codecs(side.other(), offer)?)?;
         let has_answered = self.offerer == side;
         if has_answered && is_changed {
             others = resumed(others);
         }
         let others = with_common_formats(&others, &forwarded, if has_answered { &others } else { &before })?;
-        agreeing(self.with_music(side, offer).as_ref().unwrap_or(offer), others)
+        agreeing(self.with_hold_music_direction(side, offer).as_ref().unwrap_or(offer), others)
     }
 
     /// Whether the last exchange was an offer of the party on `side` with `recvonly` audio.
     pub(crate) fn has_offered_to_receive_only(&self, side: MediaSide) -> bool {
-        let direction = self.received(side).and_then(|sdp| Some(sdp.live_audio()?.1.direction()));
+        let direction = self.last_received_description(side).and_then(|sdp| Some(sdp.live_audio()?.1.direction()));
         self.offerer == side && direction == Some(MediaDirection::RecvOnly)
     }
 
     /// Stores the SDP of an outdated party on `side` without a hold that it has only accepted.
-    pub(crate) fn assume_resumed(&mut self, side: MediaSide) {
+    pub(crate) fn assume_hold_released(&mut self, side: MediaSide) {
         if self.offerer != side
-            && let Some(sdp) = self.received(side)
+            && let Some(sdp) = self.last_received_description(side)
         {
             self.legs[side.index()].remote = Some(resumed(sdp).body().clone());
         }
@@ -150,7 +155,7 @@ impl Media {
     /// Fails if they differ in their streams, or have no codec in common. Nothing changes then.
     pub(crate) fn answer_crossed_offers(
         &mut self,
-        out: &mut VecDeque<Effect>,
+        effects: &mut VecDeque<Effect>,
         side: MediaSide,
         offer: &Bytes,
         other_offer: &Bytes,
@@ -165,19 +170,19 @@ impl Media {
         }
         let mut next = self.clone();
         let replacement = next.answer_early_update(other, other_offer, former, Some(Arc::new(offer.clone())))?;
-        let to_other = next.last(other).ok_or(SdpError::NoOffer)?;
-        let to_side = next.answer(out, other, &replacement, true, true)?;
+        let to_other = next.last_sent_sdp(other).ok_or(SdpError::NoOffer)?;
+        let to_side = next.process_answer(effects, other, &replacement, true, true)?;
         *self = next;
         Ok(if side == MediaSide::A { [to_side, to_other] } else { [to_other, to_side] })
     }
 
     /// Closes the INVITE's offer, whose early answer a later exchange has superseded.
     pub(crate) fn close_answered_offer(&mut self) {
-        self.take_offer();
+        self.take_pending_offer();
     }
 
     /// Answers the offer `body` of a callee whose `early` answer the other party has not got, or cannot keep.
-    /// `standing` is the other party's offer; `None` if the callee has had one of ours. [`Self::last`] is then our
+    /// `standing` is the other party's offer; `None` if the callee has had one of ours. [`Self::last_sent_sdp`] is then our
     /// answer. Returns the SDP that replaces `early`.
     ///
     /// # Errors
@@ -194,15 +199,16 @@ impl Media {
         self.legs[side.index()].remote = Some(early);
         let replacement = match standing {
             Some(standing) => {
-                if !self.is_secured() && standing.medias().any(|stream| stream.cryptos().count() > 1) {
+                if !self.may_terminate_srtp() && standing.medias().any(|stream| stream.cryptos().count() > 1) {
                     return Err(SdpError::NoKeys);
                 }
-                self.cross(side, &offer, standing)?
+                self.answer_from_standing_offer(side, &offer, standing)?
             }
             None => {
-                let own = Arc::new(self.own_session()?);
-                let replacement = self.without_callers_keys(|media| media.cross(side, &offer, own))?;
-                self.take_offer();
+                let own = Arc::new(self.own_offer_template()?);
+                let replacement =
+                    self.without_callers_keys(|media| media.answer_from_standing_offer(side, &offer, own))?;
+                self.take_pending_offer();
                 replacement
             }
         };
@@ -211,7 +217,7 @@ impl Media {
     }
 
     /// Takes from `negotiated`, a copy of this media, only what it has sent to `side`.
-    pub(crate) fn keep_sent(&mut self, side: MediaSide, negotiated: Self) {
+    pub(crate) fn copy_sent_sdp_from(&mut self, side: MediaSide, negotiated: Self) {
         self.legs[side.index()].local = negotiated.legs[side.index()].local.clone();
         self.security = negotiated.security;
     }
@@ -252,7 +258,7 @@ fn common_payloads<'a>(
     audio: &MediaDescription<'a>,
     formats: &[RtpPayloadFormat<'_>],
 ) -> Result<Vec<RtpPayloadFormat<'a>>, SdpError> {
-    let mut payloads = Vec::from_iter(audio.payloads().filter(|payload| lists(formats, payload)));
+    let mut payloads = Vec::from_iter(audio.payloads().filter(|payload| lists_format(formats, payload)));
     payloads.sort_by_key(|payload| formats.iter().position(|format| same_format(format, payload)));
     if payloads.iter().all(RtpPayloadFormat::is_auxiliary) {
         return Err(SdpError::NoCommonCodec);

@@ -10,6 +10,7 @@ use crate::stored::{StoredMailbox, StoredPauses, StoredRecording};
 use primitives::clock::{Instant, Now};
 use prompts::Sound;
 use proto::BridgeReport;
+use sip::status;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ pub(super) enum PlaybackPurpose {
 /// A sound that is playing, or about to.
 #[derive(Clone, Debug)]
 pub(super) struct ActivePlayback {
-    pub(super) cue: PlaybackPurpose,
+    pub(super) purpose: PlaybackPurpose,
     sound: Sound,
     repeats: bool,
     pub(super) started: Instant,
@@ -43,9 +44,9 @@ pub(super) struct ActivePlayback {
 
 impl ActivePlayback {
     /// When the call must act on the end of the sound.
-    pub(super) fn ends(&self) -> Option<Instant> {
-        let margin = if self.cue == PlaybackPurpose::Notice { Duration::ZERO } else { ANNOUNCEMENT_PADDING };
-        (self.cue != PlaybackPurpose::Early && !self.repeats).then(|| self.started + self.sound.duration() + margin)
+    pub(super) fn end_time(&self) -> Option<Instant> {
+        let margin = if self.purpose == PlaybackPurpose::Notice { Duration::ZERO } else { ANNOUNCEMENT_PADDING };
+        (self.purpose != PlaybackPurpose::Early && !self.repeats).then(|| self.started + self.sound.duration() + margin)
     }
 }
 
@@ -68,32 +69,49 @@ pub(crate) struct RecordingPauses {
     pub(crate) reports: [RecordingPauseReportState; 2],
 }
 
+/// A report between two calls of a bridge, and when it was sent or received.
+#[derive(Clone, Debug)]
+pub(crate) struct TimedBridgeReport {
+    pub(crate) report: BridgeReport,
+    pub(super) at: Instant,
+}
+
 /// Another call of the bridge: one that has joined this one, or that this one has joined.
 #[derive(Clone, Debug)]
 pub(crate) struct BridgeMember {
-    /// The IDs of this call and of the other.
-    pub(crate) calls: [CallId; 2],
+    pub(crate) own_call: CallId,
+    pub(crate) other_call: CallId,
     /// The leg with which its audio is recorded.
     pub(super) side: MediaSide,
     /// The account whose party has linked the two calls.
     pub(crate) account: String,
     /// Its audio is left out of the mix.
     pub(super) is_listener: bool,
-    /// The latest report in each direction, with its time.
-    pub(crate) received: (BridgeReport, Instant),
-    pub(super) sent: (BridgeReport, Instant),
+    /// The latest report in each direction.
+    pub(crate) received: TimedBridgeReport,
+    pub(super) sent: TimedBridgeReport,
 }
 
 impl BridgeMember {
-    pub(crate) fn new(calls: [CallId; 2], side: MediaSide, report: BridgeReport, now: Instant) -> Self {
+    pub(crate) fn new(
+        own_call: CallId,
+        other_call: CallId,
+        side: MediaSide,
+        report: BridgeReport,
+        now: Instant,
+    ) -> Self {
         // No report of a member has a status, so the first one differs from this and is sent at once.
-        let sent = (BridgeReport { status: 100, ..BridgeReport::default() }, now);
+        let sent = TimedBridgeReport {
+            report: BridgeReport { status: status::TRYING.into(), ..BridgeReport::default() },
+            at: now,
+        };
         Self {
-            calls,
+            own_call,
+            other_call,
             side,
             account: report.account.clone(),
             is_listener: report.is_listener,
-            received: (report, now),
+            received: TimedBridgeReport { report, at: now },
             sent,
         }
     }
@@ -106,7 +124,7 @@ pub(crate) struct MailboxSession {
     /// The request that this node is executing.
     pub(crate) pending: Option<VoicemailRequest>,
     /// The keys that were pressed meanwhile.
-    pub(crate) typed: Vec<transcoder::Digit>,
+    pub(crate) pressed_keys: Vec<transcoder::Digit>,
     /// The message or greeting that the prompt [`Self::LOADED_SOUND_PROMPT`] plays.
     pub(crate) sound: Option<Sound>,
 }
@@ -127,9 +145,9 @@ pub(super) struct AudioServicesBridge {
     /// Whether the parties of legs A and B accept audio at present.
     pub(super) receives: [bool; 2],
     /// The party that the other has put on hold with music.
-    pub(super) held: Option<MediaSide>,
+    pub(super) held_party: Option<MediaSide>,
     /// When the playback that a checkpoint contained began.
-    pub(super) resumed: Option<Instant>,
+    pub(super) restored_playback_start: Option<Instant>,
     pub(super) has_warned: bool,
     /// When a listener that is being probed last sent media or answered a probe. It is not replicated, because the
     /// media timeout starts again after a takeover.
@@ -150,45 +168,57 @@ pub(super) struct AudioServicesBridge {
 
 impl AudioServicesBridge {
     /// How long the announcement or music has been playing, for a checkpoint.
-    pub(super) fn position(&self, now: Instant) -> Option<Duration> {
+    pub(super) fn playback_position(&self, now: Instant) -> Option<Duration> {
         let playing = self
             .playing
             .iter()
             .flatten()
-            .find(|it| matches!(it.cue, PlaybackPurpose::Destination | PlaybackPurpose::Hold));
-        playing.map(|playing| playing.started).or(self.resumed).map(|started| now.since(started))
+            .find(|it| matches!(it.purpose, PlaybackPurpose::Destination | PlaybackPurpose::Hold));
+        playing.map(|playing| playing.started).or(self.restored_playback_start).map(|started| now.since(started))
     }
 
-    pub(super) fn cue(&self, to: MediaSide) -> Option<PlaybackPurpose> {
-        Some(self.playing[to.index()].as_ref()?.cue)
+    pub(super) fn playback_purpose(&self, to: MediaSide) -> Option<PlaybackPurpose> {
+        Some(self.playing[to.index()].as_ref()?.purpose)
     }
 
-    /// Stops what is played to a party, if it has one of these `cues`.
-    pub(super) fn stop(&mut self, out: &mut VecDeque<Effect>, to: MediaSide, cues: &[PlaybackPurpose]) {
-        if self.playing[to.index()].take_if(|it| cues.contains(&it.cue)).is_some_and(|it| it.is_sent) {
-            out.push_back(Effect::Engine(Box::new(MediaEngineRequest::Play { to, playback: None })));
+    /// Stops what is played to a party, if it has one of these `purposes`.
+    pub(super) fn stop_playback(
+        &mut self,
+        effects: &mut VecDeque<Effect>,
+        to: MediaSide,
+        purposes: &[PlaybackPurpose],
+    ) {
+        if self.playing[to.index()].take_if(|it| purposes.contains(&it.purpose)).is_some_and(|it| it.is_sent) {
+            effects.push_back(Effect::Engine(Box::new(MediaEngineRequest::Play { to, playback: None })));
         }
     }
 
-    pub(super) fn start(
+    pub(super) fn start_playback(
         &mut self,
-        (to, cue): (MediaSide, PlaybackPurpose),
+        (to, purpose): (MediaSide, PlaybackPurpose),
         sound: Sound,
         repeats: bool,
         started: Instant,
     ) {
-        self.playing[to.index()] = Some(Box::new(ActivePlayback { cue, sound, repeats, started, is_sent: false }));
+        self.playing[to.index()] = Some(Box::new(ActivePlayback { purpose, sound, repeats, started, is_sent: false }));
     }
 
-    pub(super) fn send_if_due(&mut self, out: &mut VecDeque<Effect>, now: Instant) {
-        for (to, playing) in SIDES.into_iter().zip(&mut self.playing).filter(|_| self.has_audio) {
+    pub(super) fn send_playback_if_due(&mut self, effects: &mut VecDeque<Effect>, now: Instant) {
+        if !self.has_audio {
+            return;
+        }
+        for (to, playing) in SIDES.into_iter().zip(&mut self.playing) {
             let Some(playing) = playing.as_mut().filter(|it| !it.is_sent && it.started <= now) else { continue };
             // A notice must be heard from its start.
-            (playing.is_sent, playing.started) =
-                (true, if playing.cue == PlaybackPurpose::Notice { now } else { playing.started });
-            let (sound, offset, repeats) = (playing.sound.clone(), now.since(playing.started), playing.repeats);
+            if playing.purpose == PlaybackPurpose::Notice {
+                playing.started = now;
+            }
+            playing.is_sent = true;
+            let sound = playing.sound.clone();
+            let offset = now.since(playing.started);
+            let repeats = playing.repeats;
             let playback = Some(Playback { sound, offset, repeats });
-            out.push_back(Effect::Engine(Box::new(MediaEngineRequest::Play { to, playback })));
+            effects.push_back(Effect::Engine(Box::new(MediaEngineRequest::Play { to, playback })));
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use crate::effect::{Effect, MediaEngineRequest, MediaSide, NegotiatedPayloadType as RelayPayload, SIDES};
 use crate::media::bridge::{AudioServicesBridge, BridgeMember, PlaybackPurpose};
-use crate::media::recoding::{DEFAULT_PTIME_MS, is_live_audio, lists};
+use crate::media::recoding::{DEFAULT_PTIME_MS, is_live_audio, lists_format};
 use crate::media::services::{MediaServices, Profile, is_event, same_format};
 use crate::media::{Media, handshake, relay_config};
 use schema::Dtmf;
@@ -23,7 +23,7 @@ pub(super) struct EngineAudioConfig {
     /// The codecs of legs A and B, such as `PCMA/opus`, if they differ.
     pub(super) transcoded: Option<String>,
     /// The party that the other has put on hold with music.
-    pub(super) held: Option<MediaSide>,
+    pub(super) held_party: Option<MediaSide>,
     /// Whether the parties of legs A and B accept audio from us, and whether they may send any.
     pub(super) receives: [bool; 2],
     pub(super) sends: [bool; 2],
@@ -33,7 +33,7 @@ pub(super) struct EngineAudioConfig {
 
 impl EngineAudioConfig {
     /// Whether a party prefers a codec that the engine cannot decode.
-    pub(super) fn is_opaque(&self) -> bool {
+    pub(super) fn has_undecodable_codec(&self) -> bool {
         self.plan.legs.iter().filter_map(|leg| leg.formats.first()).any(|format| match format.content {
             PayloadContent::Audio(codec) => !codec.is_available(),
             PayloadContent::Events | PayloadContent::Auxiliary | PayloadContent::Opaque => true,
@@ -41,7 +41,7 @@ impl EngineAudioConfig {
     }
 
     /// The payload types of a side, for the relay's statistics and renumbering.
-    pub(super) fn payloads(&self, side: MediaSide) -> SmallVec<[RelayPayload; 8]> {
+    pub(super) fn relay_payloads(&self, side: MediaSide) -> SmallVec<[RelayPayload; 8]> {
         let payload = |format: &PayloadFormat| RelayPayload {
             number: format.number,
             forward_as: format.forward_as.unwrap_or(format.number),
@@ -54,10 +54,11 @@ impl EngineAudioConfig {
 
 impl AudioServicesBridge {
     /// Follows a new SDP negotiation, which also ends any early media of ours.
-    pub(super) fn follow(&mut self, out: &mut VecDeque<Effect>, audio: Option<&EngineAudioConfig>) {
-        (self.has_audio, self.is_opaque) = (audio.is_some(), audio.is_some_and(EngineAudioConfig::is_opaque));
-        (self.held, self.receives) = audio.map_or((None, [true; 2]), |audio| (audio.held, audio.receives));
-        self.stop(out, MediaSide::A, &[PlaybackPurpose::Early]);
+    pub(super) fn follow_negotiation(&mut self, effects: &mut VecDeque<Effect>, audio: Option<&EngineAudioConfig>) {
+        self.has_audio = audio.is_some();
+        self.is_opaque = audio.is_some_and(EngineAudioConfig::has_undecodable_codec);
+        (self.held_party, self.receives) = audio.map_or((None, [true; 2]), |audio| (audio.held_party, audio.receives));
+        self.stop_playback(effects, MediaSide::A, &[PlaybackPurpose::Early]);
         self.playing.iter_mut().flatten().for_each(|playing| playing.is_sent &= self.has_audio);
     }
 }
@@ -74,7 +75,7 @@ struct LegAudioNegotiation<'a> {
 impl<'a> LegAudioNegotiation<'a> {
     fn new(profile: &'a Profile, sent: Stream<'a>, received: Stream<'a>) -> Option<Self> {
         let ours: Vec<_> = sent.payloads().collect();
-        let mut accepted: Vec<_> = received.payloads().filter(|payload| lists(&ours, payload)).collect();
+        let mut accepted: Vec<_> = received.payloads().filter(|payload| lists_format(&ours, payload)).collect();
         accepted.sort_by_key(RtpPayloadFormat::is_auxiliary);
         accepted.first().is_some_and(|first| !first.is_auxiliary()).then_some(Self {
             profile,
@@ -89,17 +90,18 @@ impl<'a> LegAudioNegotiation<'a> {
     }
 
     /// The codec of a format, if the engine may use it. One trunk's licence covers a codec that both legs share.
-    fn convertible(&self, other: &Self, payload: &RtpPayloadFormat<'_>) -> Option<Codec> {
-        let shared = || other.profile.convertible(payload).filter(|_| lists(&other.accepted, payload));
-        self.profile.convertible(payload).or_else(shared)
+    fn convertible_codec(&self, other: &Self, payload: &RtpPayloadFormat<'_>) -> Option<Codec> {
+        let shared =
+            || if lists_format(&other.accepted, payload) { other.profile.convertible_codec(payload) } else { None };
+        self.profile.convertible_codec(payload).or_else(shared)
     }
 
     /// What the party may send. It should use our payload types (RFC 3264 §5.1), but some peers use their own.
-    fn formats(&self, other: &Self) -> Vec<PayloadFormat> {
+    fn receivable_formats(&self, other: &Self) -> Vec<PayloadFormat> {
         let preferred = self.sent.payloads().filter(|payload| same_format(payload, self.codec()));
         let mut formats: Vec<PayloadFormat> = Vec::new();
         for payload in preferred.chain(self.sent.payloads()).chain(self.received.payloads()) {
-            let content = match self.convertible(other, &payload) {
+            let content = match self.convertible_codec(other, &payload) {
                 Some(codec) => PayloadContent::Audio(codec),
                 None if is_event(&payload) => PayloadContent::Events,
                 None if payload.is_auxiliary() => PayloadContent::Auxiliary,
@@ -115,18 +117,18 @@ impl<'a> LegAudioNegotiation<'a> {
         formats
     }
 
-    fn encoding(&self, other: &Self) -> Option<Encoding> {
+    fn send_encoding(&self, other: &Self) -> Option<Encoding> {
         let (payload, codec) =
-            self.accepted.iter().find_map(|payload| Some((payload, self.convertible(other, payload)?)))?;
+            self.accepted.iter().find_map(|payload| Some((payload, self.convertible_codec(other, payload)?)))?;
         let requested = self.received.ptime().filter(|ms| *ms > 0).unwrap_or(DEFAULT_PTIME_MS);
         let ptime_ms = requested.min(self.received.maxptime().filter(|ms| *ms > 0).unwrap_or(u16::MAX));
         Some(Encoding { codec, number: payload.number, ptime_ms, max_bitrate: codec.max_bitrate(payload.fmtp) })
     }
 
     /// The configured method or, failing that, the best that the party supports.
-    fn digits(&self) -> DigitMethod {
+    fn digit_method(&self) -> DigitMethod {
         let events = self.received.payloads().filter(is_event).min_by_key(|events| events.clock != self.codec().clock);
-        match (self.profile.method(), events) {
+        match (self.profile.dtmf_method(), events) {
             // The engine hands the call those digits that it would send in INFO.
             _ if self.profile.is_interrupted => DigitMethod::Info,
             (Some(Dtmf::Info), _) => DigitMethod::Info,
@@ -140,9 +142,19 @@ impl<'a> LegAudioNegotiation<'a> {
     }
 }
 
+/// The engine's link to another call of the bridge.
+fn bridge_link_of(member: &BridgeMember) -> BridgeLink {
+    BridgeLink {
+        own_call: member.own_call.to_bits(),
+        call: member.other_call.to_bits(),
+        leg: member.side.index(),
+        is_listener: member.is_listener,
+    }
+}
+
 impl Media {
     /// The audio between the parties with this SDP, leg A's first; `None` if there is none that the engine could read.
-    pub(super) fn audio(
+    pub(super) fn plan_engine_audio(
         &self,
         services: &MediaServices,
         received: [&SessionDescription; 2],
@@ -150,45 +162,51 @@ impl Media {
         let live = |stream: usize| Some([received[0].media(stream)?, received[1].media(stream)?]);
         let mut streams = (0..self.ports.len()).filter_map(|stream| Some((stream, live(stream)?)));
         let (stream, [a, b]) = streams.find(|(_, both)| both.iter().all(is_live_audio))?;
-        if self.security.is_none() && relay_config::protocol(Some(a), Some(b)) != MediaProtocol::Rtp {
+        if self.security.is_none() && relay_config::stream_protocol(Some(a), Some(b)) != MediaProtocol::Rtp {
             return None;
         }
-        let sent = [self.sent(MediaSide::A)?, self.sent(MediaSide::B)?];
-        let [to_a, to_b] = sent.each_ref().map(|sent| handshake::section(sent, stream, Some(stream)));
+        let sent = [self.last_sent_description(MediaSide::A)?, self.last_sent_description(MediaSide::B)?];
+        let [to_a, to_b] = sent.each_ref().map(|sent| handshake::find_media_section(sent, stream, Some(stream)));
         let [of_a, of_b] = &services.profiles;
         let legs = [LegAudioNegotiation::new(of_a, to_a?, a)?, LegAudioNegotiation::new(of_b, to_b?, b)?];
-        let digits = legs.each_ref().map(LegAudioNegotiation::digits);
-        let converts = (services.converts_digits() || services.interrupts())
+        let digits = legs.each_ref().map(LegAudioNegotiation::digit_method);
+        let converts = (services.converts_digits() || services.interrupts_party())
             && discriminant(&digits[0]) != discriminant(&digits[1]);
         let leg = |index: usize| NegotiatedLeg {
-            formats: legs[index].formats(&legs[1 - index]),
-            encoding: legs[index].encoding(&legs[1 - index]),
+            formats: legs[index].receivable_formats(&legs[1 - index]),
+            encoding: legs[index].send_encoding(&legs[1 - index]),
             digits: digits[index],
             detects_tones: converts && digits[index] == DigitMethod::Tones,
         };
-        let differ = !lists(&legs[0].accepted, legs[1].codec()) || !lists(&legs[1].accepted, legs[0].codec());
+        let differ =
+            !lists_format(&legs[0].accepted, legs[1].codec()) || !lists_format(&legs[1].accepted, legs[0].codec());
         let transcoded = differ.then(|| format!("{}/{}", legs[0].codec().name, legs[1].codec().name));
         let has_two_clocks =
             matches!(digits, [DigitMethod::Events(a), DigitMethod::Events(b)] if a.clock_hz != b.clock_hz);
         let has_info = services.profiles.iter().any(|profile| profile.sends_info) && digits != [DigitMethod::Info; 2];
         let hears_music = |to: &MediaSide| {
-            let (listener, holder) = (&legs[to.index()], &legs[to.other().index()]);
+            let listener = &legs[to.index()];
+            let holder = &legs[to.other().index()];
             let is_held = listener.received.direction().receives() && !holder.received.direction().receives();
-            is_held && holder.profile.hold.is_some() && listener.encoding(holder).is_some()
+            is_held && holder.profile.hold.is_some() && listener.send_encoding(holder).is_some()
         };
-        let link = |it: &BridgeMember| BridgeLink {
-            own_call: it.calls[0].to_bits(),
-            call: it.calls[1].to_bits(),
-            leg: it.side.index(),
-            is_listener: it.is_listener,
-        };
-        let (bridge, links) = (&services.bridge, Vec::from_iter(services.bridge.members.iter().map(link)));
-        let held = SIDES.into_iter().find(hears_music).filter(|_| links.iter().all(|link| link.is_listener));
-        let warns = SIDES.into_iter().any(|to| bridge.cue(to) == Some(PlaybackPurpose::Warning));
-        let plays = held.is_some() || services.has_local_party() || services.interrupts() || warns || !links.is_empty();
-        let is_passive = !(plays || differ || converts || has_info || (has_two_clocks && services.recodes()));
-        let (needs_engine, pause) = (!is_passive || bridge.is_shared(), bridge.pause());
-        let (stream, is_paused, unpaused) = (u8::try_from(stream).ok()?, pause.is_some(), pause.unwrap_or_default());
+        let bridge = &services.bridge;
+        let links = Vec::from_iter(services.bridge.members.iter().map(bridge_link_of));
+        let has_only_listeners = links.iter().all(|link| link.is_listener);
+        let held_party = if has_only_listeners { SIDES.into_iter().find(hears_music) } else { None };
+        let warns = SIDES.into_iter().any(|to| bridge.playback_purpose(to) == Some(PlaybackPurpose::Warning));
+        let plays = held_party.is_some()
+            || services.has_local_party()
+            || services.interrupts_party()
+            || warns
+            || !links.is_empty();
+        let is_passive =
+            !(plays || differ || converts || has_info || (has_two_clocks && services.negotiates_per_leg()));
+        let needs_engine = !is_passive || bridge.is_shared();
+        let pause = bridge.unpaused_recordings();
+        let stream = u8::try_from(stream).ok()?;
+        let is_paused = pause.is_some();
+        let unpaused = pause.unwrap_or_default();
         let shares_clips = [of_b, of_a].map(|speaker| speaker.is_local() && !speaker.is_stream);
         let receives = legs.each_ref().map(|leg| leg.received.direction().receives() && leg.sent.direction().sends());
         let room = services.profiles.iter().enumerate().find_map(|(leg, profile)| {
@@ -208,20 +226,24 @@ impl Media {
             is_echo,
         };
         let sends = legs.map(|leg| leg.sent.direction().receives());
-        Some(EngineAudioConfig { plan, transcoded, held, receives, sends, needs_engine })
+        Some(EngineAudioConfig { plan, transcoded, held_party, receives, sends, needs_engine })
     }
 
     /// The audio of the negotiated session.
     pub(super) fn current_audio(&self, services: &MediaServices) -> Option<EngineAudioConfig> {
-        self.audio(services, [&self.received(MediaSide::A)?, &self.received(MediaSide::B)?])
+        self.plan_engine_audio(
+            services,
+            [&self.last_received_description(MediaSide::A)?, &self.last_received_description(MediaSide::B)?],
+        )
     }
 
     /// Has the local party on `side` exchange its audio with the conference room `name`.
-    pub(crate) fn set_room(&mut self, out: &mut VecDeque<Effect>, side: MediaSide, name: &str, is_muted: bool) {
+    pub(crate) fn set_room(&mut self, effects: &mut VecDeque<Effect>, side: MediaSide, name: &str, is_muted: bool) {
         let Some(profile) = self.services.as_mut().map(|it| &mut it.profiles[side.index()]) else { return };
         if (profile.room.as_deref(), profile.is_room_muted) != (Some(name), is_muted) {
-            (profile.room, profile.is_room_muted) = (Some(name.to_owned()), is_muted);
-            self.reconfigure_engine(out);
+            profile.room = Some(name.to_owned());
+            profile.is_room_muted = is_muted;
+            self.reconfigure_engine(effects);
         }
     }
 
@@ -230,17 +252,17 @@ impl Media {
     }
 
     /// Switches the engine on or off for this audio.
-    pub(super) fn configure_engine(out: &mut VecDeque<Effect>, audio: Option<&EngineAudioConfig>) {
+    pub(super) fn configure_engine(effects: &mut VecDeque<Effect>, audio: Option<&EngineAudioConfig>) {
         let plan = audio.filter(|audio| audio.needs_engine).map(|audio| audio.plan.clone());
-        out.push_back(Effect::Engine(Box::new(MediaEngineRequest::Configure(plan))));
+        effects.push_back(Effect::Engine(Box::new(MediaEngineRequest::Configure(plan))));
     }
 
     /// Has the engine send a digit that `from` sent in INFO. Returns `false`, and changes nothing, if the request
     /// should be handled like any other. `was_rejected` means that the other party has rejected the forwarded request;
     /// the digit is then converted even without a configured method, if that party receives RFC 4733.
-    pub(crate) fn convert_info(
+    pub(crate) fn convert_info_to_digit(
         &mut self,
-        out: &mut VecDeque<Effect>,
+        effects: &mut VecDeque<Effect>,
         from: MediaSide,
         digit: Digit,
         was_rejected: bool,
@@ -261,9 +283,9 @@ impl Media {
         let Some(audio) = audio.filter(|audio| !was_rejected || receives_events(audio)) else { return false };
         self.services = Some(services);
         if is_first {
-            Self::configure_engine(out, Some(&audio));
+            Self::configure_engine(effects, Some(&audio));
         }
-        out.push_back(Effect::Engine(Box::new(MediaEngineRequest::Info { from, digit })));
+        effects.push_back(Effect::Engine(Box::new(MediaEngineRequest::Info { from, digit })));
         true
     }
 }

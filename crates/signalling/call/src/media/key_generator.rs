@@ -18,7 +18,7 @@ const MAX_MASTER_KEY_BYTES: usize = 44;
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct MediaKeyGenerator {
     seed: [u8; 32],
-    made: u32,
+    generated_count: u32,
     /// The fingerprint of this node's certificate.
     #[serde(skip)]
     fingerprint: Option<Arc<str>>,
@@ -26,7 +26,7 @@ pub(crate) struct MediaKeyGenerator {
 
 impl fmt::Debug for MediaKeyGenerator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KeyMaker").field("made", &self.made).finish_non_exhaustive()
+        f.debug_struct("KeyMaker").field("made", &self.generated_count).finish_non_exhaustive()
     }
 }
 
@@ -36,12 +36,12 @@ impl MediaKeyGenerator {
     pub(crate) fn new(secret: &SrtpDerivationSecret, call: CallId, rng: u64, now: Wall) -> Self {
         let mut seed = [0; 32];
         let info = [&b"media"[..], &call.to_bits().to_be_bytes(), &rng.to_be_bytes(), &now.0.to_be_bytes()].concat();
-        expand(secret.bytes(), &info, &mut seed);
-        Self { seed, made: 0, fingerprint: None }
+        expand_secret(secret.bytes(), &info, &mut seed);
+        Self { seed, generated_count: 0, fingerprint: None }
     }
 
     /// Sets this node's certificate fingerprint.
-    pub(crate) fn known_by(self, fingerprint: Option<Arc<str>>) -> Self {
+    pub(crate) fn with_fingerprint(self, fingerprint: Option<Arc<str>>) -> Self {
         Self { fingerprint, ..self }
     }
 
@@ -50,21 +50,21 @@ impl MediaKeyGenerator {
     }
 
     /// Generates the next SRTP master key and salt for this suite.
-    pub(crate) fn draw(&mut self, suite: Suite) -> Keys {
+    pub(crate) fn generate_srtp_keys(&mut self, suite: Suite) -> Keys {
         let mut material = [0; MAX_MASTER_KEY_BYTES];
         let length = suite.key_len() + suite.salt_len();
-        self.fill(&mut material[..length]);
+        self.fill_with_random_bytes(&mut material[..length]);
         Keys::from_bytes(suite, &material[..length]).expect("as long as the suite wants it")
     }
 
     /// Fills `out`, at most 8,160 bytes, with unpredictable bytes.
-    pub(super) fn fill(&mut self, out: &mut [u8]) {
-        self.made = self.made.wrapping_add(1);
-        expand(&self.seed, &self.made.to_be_bytes(), out);
+    pub(super) fn fill_with_random_bytes(&mut self, out: &mut [u8]) {
+        self.generated_count = self.generated_count.wrapping_add(1);
+        expand_secret(&self.seed, &self.generated_count.to_be_bytes(), out);
     }
 }
 
-fn expand(secret: &[u8; 32], info: &[u8], out: &mut [u8]) {
+fn expand_secret(secret: &[u8; 32], info: &[u8], out: &mut [u8]) {
     let source = Hkdf::<Sha256>::from_prk(secret).expect("as long as the hash");
     source.expand(info, out).expect("short enough");
 }
@@ -77,14 +77,14 @@ mod tests {
 
     #[test]
     fn keys_are_unique_and_a_cloned_generator_repeats_them() {
-        let maker =
+        let key_generator =
             |secret: u8, rng| MediaKeyGenerator::new(&SrtpDerivationSecret::new([secret; 32]), CALL, rng, Wall(5));
         let mut keys = Vec::new();
-        for mut maker in [maker(1, 1), maker(1, 2), maker(2, 1)] {
-            let mut again = maker.clone();
+        for mut key_generator in [key_generator(1, 1), key_generator(1, 2), key_generator(2, 1)] {
+            let mut again = key_generator.clone();
             for suite in Suite::ALL {
-                keys.push(maker.draw(suite).to_sdes());
-                assert_eq!(keys.last(), Some(&again.draw(suite).to_sdes()));
+                keys.push(key_generator.generate_srtp_keys(suite).to_sdes());
+                assert_eq!(keys.last(), Some(&again.generate_srtp_keys(suite).to_sdes()));
             }
         }
         let made = keys.len();
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn secrets_are_not_shown() {
         let secret = SrtpDerivationSecret::new([0xab; 32]);
-        let maker = MediaKeyGenerator::new(&secret, CALL, 1, Wall(1));
-        assert_eq!(format!("{secret:?} {maker:?}"), "KeySecret(..) KeyMaker { made: 0, .. }");
+        let key_generator = MediaKeyGenerator::new(&secret, CALL, 1, Wall(1));
+        assert_eq!(format!("{secret:?} {key_generator:?}"), "KeySecret(..) KeyMaker { made: 0, .. }");
     }
 }

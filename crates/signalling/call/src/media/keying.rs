@@ -9,8 +9,8 @@ mod dtls_srtp;
 
 use crate::effect::{MediaEncryption, MediaSide};
 use crate::media::key_generator::MediaKeyGenerator;
-use crate::media::key_lines::{CryptoLine, agreed, keying, lines};
-use crate::media::{Media, compact, handshake};
+use crate::media::key_lines::{CryptoLine, build_keying, negotiated_keys, usable_crypto_lines};
+use crate::media::{Media, copy_body, handshake};
 use bytes::Bytes;
 use dtls::{Fingerprint, SdpParameters};
 use schema::Srtp;
@@ -35,16 +35,16 @@ const MAX_DTLS_REKEY_REINVITES: u8 = 6;
 pub(crate) struct MediaSecurity {
     /// The configured SRTP policy of each party.
     srtp_policies: [Srtp; 2],
-    maker: MediaKeyGenerator,
+    key_generator: MediaKeyGenerator,
     /// For each side, whether the next offer to it needs a new SRTP key, because the relay lacks the last one's
     /// context.
-    renews: [bool; 2],
+    needs_new_key: [bool; 2],
     /// The latest SRTP packet indices that the relay reported for each side of each stream, from which a takeover
     /// continues.
-    reached: Vec<SrtpIndices>,
-    ways: [KeyExchangeProperties; 2],
+    srtp_indices: Vec<SrtpIndices>,
+    key_exchanges: [KeyExchangeProperties; 2],
     /// The keys from completed DTLS handshakes.
-    shaken: Vec<DtlsKeys>,
+    dtls_keys: Vec<DtlsKeys>,
     /// How many times this node's certificate fingerprint was offered to a party that wanted a new DTLS handshake.
     #[serde(skip)]
     reoffers: u8,
@@ -61,7 +61,7 @@ pub(crate) struct MediaSecurity {
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct KeyExchangeProperties {
     /// The party is a WebRTC client and uses DTLS-SRTP.
-    pub(crate) shakes: bool,
+    pub(crate) uses_dtls_srtp: bool,
     /// SDES keys must not be exchanged with the party, because an eavesdropper could read them: its signalling is
     /// unencrypted, and the `clear_keys` setting is off.
     pub(crate) is_read: bool,
@@ -79,7 +79,7 @@ struct DtlsKeys {
     side: MediaSide,
     stream: usize,
     /// The party's certificate fingerprints at the time of the handshake. A change requires a new handshake.
-    with: Vec<Fingerprint>,
+    peer_fingerprints: Vec<Fingerprint>,
     keys: [Keys; 2],
 }
 
@@ -100,10 +100,10 @@ pub(super) struct SdpKeying {
     /// Session-level attributes.
     pub(super) session: SmallVec<[String; 2]>,
     /// Bit mask of the streams to reject.
-    refused: u16,
+    rejected_stream_mask: u16,
     /// Whether to strip the parties' own SDES keys from forwarded SDP, because unencrypted signalling would expose
     /// them.
-    hides: bool,
+    strips_sdes_keys: bool,
     /// The DTLS parameters for the SDP; `None` unless the leg uses DTLS-SRTP.
     pub(super) dtls: Option<DtlsPeer>,
 }
@@ -118,16 +118,16 @@ pub(super) struct DtlsPeer {
 
 impl SdpKeying {
     /// Returns an SDP body for forwarding as it is, except that its SDES keys are removed if `hides` is set.
-    pub(super) fn pass(&self, body: &Bytes) -> Bytes {
-        if self.hides { without_keys(body).into() } else { body.clone() }
+    pub(super) fn prepare_sdp_for_forwarding(&self, body: &Bytes) -> Bytes {
+        if self.strips_sdes_keys { without_keys(body).into() } else { body.clone() }
     }
 
-    pub(super) const fn refuses(&self, stream: usize) -> bool {
-        stream < 16 && self.refused >> stream & 1 == 1
+    pub(super) const fn rejects_stream(&self, stream: usize) -> bool {
+        stream < 16 && self.rejected_stream_mask >> stream & 1 == 1
     }
 
     /// Whether this node terminates a stream's SRTP, rather than passing it end to end.
-    pub(super) fn is_own(&self, stream: usize) -> bool {
+    pub(super) fn terminates_srtp(&self, stream: usize) -> bool {
         self.streams.get(stream).is_some_and(Option::is_some)
     }
 }
@@ -146,51 +146,52 @@ impl StreamProtection {
 }
 
 /// Whether an offer has usable SDES keys or DTLS parameters.
-pub(crate) fn is_keyed(offer: &SessionDescription) -> bool {
-    let has_keys = |stream: &Stream<'_>| lines(stream).next().is_some() || handshake::is_possible(stream);
+pub(crate) fn has_usable_keys(offer: &SessionDescription) -> bool {
+    let has_keys = |stream: &Stream<'_>| usable_crypto_lines(stream).next().is_some() || handshake::is_possible(stream);
     offer.medias().any(|stream| !stream.is_rejected() && has_keys(&stream))
 }
 
 /// Whether an offer uses DTLS-SRTP.
-pub(crate) fn is_shaken(offer: &SessionDescription) -> bool {
-    offer.medias().any(|stream| handshake::is_shaken(&stream))
+pub(crate) fn uses_dtls_srtp(offer: &SessionDescription) -> bool {
+    offer.medias().any(|stream| handshake::uses_dtls_srtp(&stream))
 }
 
 /// Whether an answer has a certificate fingerprint, as for DTLS-SRTP.
-pub(crate) fn is_certified(answer: &SessionDescription) -> bool {
+pub(crate) fn has_fingerprint(answer: &SessionDescription) -> bool {
     answer.medias().any(|stream| !stream.is_rejected() && !stream.fingerprints().is_empty())
 }
 
 impl MediaSecurity {
     /// Keeps the DTLS keys and SRTP state of the remaining party when its peer is replaced.
-    pub(super) fn inherit(&mut self, former: &Self, stays: MediaSide) {
-        self.ways[stays.index()] = former.ways[stays.index()];
-        self.shaken = former.shaken.iter().filter(|shaken| shaken.side == stays).cloned().collect();
-        self.reached = former.reached.iter().filter(|reached| reached.side == stays).cloned().collect();
+    pub(super) fn inherit_from_remaining_party(&mut self, former: &Self, stays: MediaSide) {
+        self.key_exchanges[stays.index()] = former.key_exchanges[stays.index()];
+        self.dtls_keys = former.dtls_keys.iter().filter(|shaken| shaken.side == stays).cloned().collect();
+        self.srtp_indices = former.srtp_indices.iter().filter(|reached| reached.side == stays).cloned().collect();
     }
 
     const fn srtp_policy(&self, side: MediaSide) -> Srtp {
         match self.srtp_policies[side.index()] {
-            Srtp::Optional if self.ways[side.index()].is_read => Srtp::Off,
+            Srtp::Optional if self.key_exchanges[side.index()].is_read => Srtp::Off,
             srtp_policy @ (Srtp::Off | Srtp::Optional | Srtp::Required) => srtp_policy,
         }
     }
 
     /// Whether a party is offered neither SDES nor DTLS-SRTP.
-    fn offers_plain(&self, to: MediaSide) -> bool {
-        self.srtp_policy(to) == Srtp::Off && !self.ways[to.index()].shakes
+    fn offers_plain_rtp(&self, to: MediaSide) -> bool {
+        self.srtp_policy(to) == Srtp::Off && !self.key_exchanges[to.index()].uses_dtls_srtp
     }
 
     /// Returns a bit mask of the streams to reject in a party's offer: encrypted ones without a usable key, unencrypted
     /// ones if encryption is required, duplicates, and all but one audio and one video in a WebRTC call. Fails if no
     /// stream would remain.
-    fn refused(&self, from: MediaSide, offer: &SessionDescription) -> Result<u16, SdpError> {
-        let (srtp_policy, is_read) = (self.srtp_policy(from), self.ways[from.index()].is_read);
-        let has_keys = |stream: &Stream<'_>| !is_read && lines(stream).next().is_some();
+    fn find_streams_to_reject(&self, from: MediaSide, offer: &SessionDescription) -> Result<u16, SdpError> {
+        let srtp_policy = self.srtp_policy(from);
+        let is_read = self.key_exchanges[from.index()].is_read;
+        let has_keys = |stream: &Stream<'_>| !is_read && usable_crypto_lines(stream).next().is_some();
         let fits = |stream: &Stream<'_>| match stream.protocol() {
             MediaProtocol::Srtp => has_keys(stream),
             MediaProtocol::Rtp => srtp_policy != Srtp::Required || has_keys(stream),
-            MediaProtocol::DtlsSrtp => self.maker.fingerprint().is_some() && handshake::is_possible(stream),
+            MediaProtocol::DtlsSrtp => self.key_generator.fingerprint().is_some() && handshake::is_possible(stream),
             MediaProtocol::Datagrams | MediaProtocol::Connection => !self.srtp_policies.contains(&Srtp::Required),
         };
         // Some peers offer the same stream twice, encrypted and plain. Only one is accepted.
@@ -209,7 +210,7 @@ impl MediaSecurity {
         };
         let live = || offer.medias().enumerate().filter(|(_, stream)| !stream.is_rejected());
         // A WebRTC client sends all media to one port, where only its payload type identifies a stream.
-        let shares = self.ways.iter().any(|way| way.shakes) || is_shaken(offer);
+        let shares = self.key_exchanges.iter().any(|key_exchange| key_exchange.uses_dtls_srtp) || uses_dtls_srtp(offer);
         let is_relayed = |stream: &Stream<'_>| stream.is_audio() && stream.protocol() != MediaProtocol::Connection;
         let audio = live()
             .find(|(_, stream)| is_relayed(stream) && fits(stream) && !has_better(stream))
@@ -230,51 +231,62 @@ impl MediaSecurity {
     }
 
     /// The SRTP attributes of an offer to a party. `sent` and `received` are the SDP last sent to and received from it.
-    fn key_offer(
+    fn build_offer_keying(
         &mut self,
         to: MediaSide,
         [sent, received]: [Option<&SessionDescription>; 2],
         offer: &SessionDescription,
         ports: &[[SocketAddr; 2]],
     ) -> Result<SdpKeying, SdpError> {
-        self.ways[to.other().index()].shakes |= is_shaken(offer);
-        let refused = self.refused(to.other(), offer)?;
-        if let Some(keyed) = self.offer_handshake(to, [sent, received], (offer, refused), ports) {
+        self.key_exchanges[to.other().index()].uses_dtls_srtp |= uses_dtls_srtp(offer);
+        let rejected_stream_mask = self.find_streams_to_reject(to.other(), offer)?;
+        if let Some(keyed) = self.dtls_offer_keying(to, [sent, received], (offer, rejected_stream_mask), ports) {
             return Ok(keyed);
         }
         let stream = |(index, stream): (usize, Stream<'_>)| {
             let before = [sent, received].map(|session| session.and_then(|session| session.media(index)));
-            stream.is_rtp().then(|| self.offer(to, before, &stream))
+            stream.is_rtp().then(|| self.sdes_offer_keying(to, before, &stream))
         };
-        Ok(SdpKeying { streams: offer.medias().enumerate().map(stream).collect(), refused, ..SdpKeying::default() })
+        Ok(SdpKeying {
+            streams: offer.medias().enumerate().map(stream).collect(),
+            rejected_stream_mask,
+            ..SdpKeying::default()
+        })
     }
 
     /// The SRTP attributes for offering a stream to a party that does not use DTLS-SRTP.
-    fn offer(&mut self, to: MediaSide, [sent, received]: [Option<Stream<'_>>; 2], stream: &Stream<'_>) -> SrtpKeying {
-        let in_force = sent.zip(received).and_then(|(sent, received)| Some((sent, agreed(&sent, &received)?)));
+    fn sdes_offer_keying(
+        &mut self,
+        to: MediaSide,
+        [sent, received]: [Option<Stream<'_>>; 2],
+        stream: &Stream<'_>,
+    ) -> SrtpKeying {
+        let in_force = sent.zip(received).and_then(|(sent, received)| Some((sent, negotiated_keys(&sent, &received)?)));
         if let Some((sent, [ours, _])) = in_force {
             // Offer only the key in use: some peers treat additional keys as a new session.
-            let keys = if self.renews[to.index()] { self.maker.draw(ours.suite()) } else { ours };
-            return keying(sent.proto(), [CryptoLine::new(1, keys)], stream);
+            let keys =
+                if self.needs_new_key[to.index()] { self.key_generator.generate_srtp_keys(ours.suite()) } else { ours };
+            return build_keying(sent.proto(), [CryptoLine::new(1, keys)], stream);
         }
         let feedback = if matches!(stream.proto(), "RTP/AVPF" | "RTP/SAVPF") { "F" } else { "" };
         let proto = match self.srtp_policy(to) {
-            Srtp::Off => return keying(&format!("RTP/AVP{feedback}"), [], stream),
+            Srtp::Off => return build_keying(&format!("RTP/AVP{feedback}"), [], stream),
             Srtp::Optional => format!("RTP/AVP{feedback}"),
             Srtp::Required => format!("RTP/SAVP{feedback}"),
         };
         // A regenerated offer keeps its keys, because the first one may still be answered.
-        let known: Vec<CryptoLine> = sent.iter().flat_map(lines).collect();
+        let known: Vec<CryptoLine> = sent.iter().flat_map(usable_crypto_lines).collect();
         let key = |suite: Suite| known.iter().find(|line| line.keys.suite() == suite).map(|line| line.keys.clone());
-        let maker = &mut self.maker;
+        let key_generator = &mut self.key_generator;
         let offered = OFFERED_SUITES.into_iter().zip(1..);
-        let line = |(suite, tag)| CryptoLine::new(tag, key(suite).unwrap_or_else(|| maker.draw(suite)));
-        keying(&proto, offered.map(line), stream)
+        let line =
+            |(suite, tag)| CryptoLine::new(tag, key(suite).unwrap_or_else(|| key_generator.generate_srtp_keys(suite)));
+        build_keying(&proto, offered.map(line), stream)
     }
 
     /// The SRTP attributes of the answer to a party's offered stream. `answered` is the other party's answer; `sent`
     /// and `received` are the SDP last sent to and received from the offerer.
-    fn answer(
+    fn stream_answer_keying(
         &mut self,
         from: MediaSide,
         [sent, received]: [Option<Stream<'_>>; 2],
@@ -283,62 +295,73 @@ impl MediaSecurity {
     ) -> SrtpKeying {
         // Keys on plain RTP offer opportunistic SRTP (RFC 8643 §3.1).
         let takes_keys = offer.protocol() == MediaProtocol::Srtp || self.srtp_policy(from) != Srtp::Off;
-        let before = sent.zip(received).and_then(|(sent, received)| agreed(&sent, &received));
+        let before = sent.zip(received).and_then(|(sent, received)| negotiated_keys(&sent, &received));
         let suite = before.as_ref().map(|[ours, _]| ours.suite());
-        let mut offered: Vec<CryptoLine> = lines(offer).filter(|_| takes_keys).collect();
+        let mut offered: Vec<CryptoLine> = if takes_keys { usable_crypto_lines(offer).collect() } else { Vec::new() };
         let in_use = offered.iter().position(|line| Some(line.keys.suite()) == suite);
         // Teams lists the suite with the short authentication tag first, but expects the long one.
         let is_long = |line: &CryptoLine| line.keys.suite() != Suite::AesCm128HmacSha1_32;
         let at = in_use.or_else(|| offered.iter().position(is_long)).unwrap_or(0);
         if at >= offered.len() {
-            return keying(offer.proto(), [], answered);
+            return build_keying(offer.proto(), [], answered);
         }
         let taken = offered.swap_remove(at);
         // A peer with a new key restarts its SRTP state, and can decrypt our packets only if we restart too.
         let keys = match before {
             Some([ours, theirs]) if theirs == taken.keys => ours,
-            Some(_) | None => self.maker.draw(taken.keys.suite()),
+            Some(_) | None => self.key_generator.generate_srtp_keys(taken.keys.suite()),
         };
-        keying(offer.proto(), [CryptoLine::new(taken.tag, keys)], answered)
+        build_keying(offer.proto(), [CryptoLine::new(taken.tag, keys)], answered)
     }
 
     /// Checks that a party's answer to our offer `sent` has the keys that it needs.
-    fn check(&self, from: MediaSide, sent: &SessionDescription, answer: &SessionDescription) -> Result<(), SdpError> {
+    fn check_answer_keys(
+        &self,
+        from: MediaSide,
+        sent: &SessionDescription,
+        answer: &SessionDescription,
+    ) -> Result<(), SdpError> {
         let lacks_keys = |(sent, received): (Stream<'_>, Stream<'_>)| {
             let is_encrypted = |stream: &Stream<'_>| stream.protocol() == MediaProtocol::Srtp;
             let needs = is_encrypted(&sent)
                 || received.protocol() != MediaProtocol::Rtp
                 || self.srtp_policy(from) == Srtp::Required;
-            let takes = || lines(&sent).next().is_some() && received.cryptos().next().is_some();
-            let has_keys = || agreed(&sent, &received).is_some() || handshake::terms(&sent, &received).is_some();
+            let takes = || usable_crypto_lines(&sent).next().is_some() && received.cryptos().next().is_some();
+            let has_keys = || {
+                negotiated_keys(&sent, &received).is_some()
+                    || handshake::negotiated_parameters(&sent, &received).is_some()
+            };
             received.is_rtp() && !received.is_rejected() && (needs || takes()) && !has_keys()
         };
         let audio = answer.live_audio().map(|(index, _)| index);
-        let pair = |(index, received)| Some((handshake::section(sent, index, audio)?, received));
+        let pair = |(index, received)| Some((handshake::find_media_section(sent, index, audio)?, received));
         if answer.medias().enumerate().filter_map(pair).any(lacks_keys) { Err(SdpError::NoKeys) } else { Ok(()) }
     }
 }
 
 impl Media {
-    /// Sets both parties' SRTP policies and connections, and keeps any negotiated state. Without a `maker`, keys pass
+    /// Sets both parties' SRTP policies and connections, and keeps any negotiated state. Without a `key_generator`, keys pass
     /// end to end.
-    pub(crate) fn secure(
+    pub(crate) fn set_srtp_policies(
         &mut self,
         srtp_policies: [Srtp; 2],
-        ways: [KeyExchangeProperties; 2],
-        maker: Option<MediaKeyGenerator>,
+        key_exchanges: [KeyExchangeProperties; 2],
+        key_generator: Option<MediaKeyGenerator>,
     ) {
         let has_video = self.webrtc_video();
-        let (renews, reached, shaken) =
-            self.security.take().map(|former| (former.renews, former.reached, former.shaken)).unwrap_or_default();
-        self.security = maker.map(|maker| {
+        let (needs_new_key, srtp_indices, dtls_keys) = self
+            .security
+            .take()
+            .map(|former| (former.needs_new_key, former.srtp_indices, former.dtls_keys))
+            .unwrap_or_default();
+        self.security = key_generator.map(|key_generator| {
             Box::new(MediaSecurity {
                 srtp_policies,
-                maker,
-                renews,
-                reached,
-                ways,
-                shaken,
+                key_generator,
+                needs_new_key,
+                srtp_indices,
+                key_exchanges,
+                dtls_keys,
                 reoffers: 0,
                 has_video,
                 received: None,
@@ -351,79 +374,87 @@ impl Media {
         self.security.as_ref().map_or([false; 2], |security| security.has_video)
     }
 
-    /// Sets [`Self::webrtc_video`]. It must follow [`Self::secure`].
+    /// Sets [`Self::webrtc_video`]. It must follow [`Self::set_srtp_policies`].
     pub(crate) fn allow_webrtc_video(&mut self, has_video: [bool; 2]) {
         self.security.iter_mut().for_each(|security| security.has_video = has_video);
     }
 
     /// A side's SRTP policy and connection; `None` if keys pass end to end.
     pub(crate) fn security_of(&self, side: MediaSide) -> Option<(Srtp, KeyExchangeProperties)> {
-        self.security.as_ref().map(|security| (security.srtp_policies[side.index()], security.ways[side.index()]))
+        self.security
+            .as_ref()
+            .map(|security| (security.srtp_policies[side.index()], security.key_exchanges[side.index()]))
     }
 
     /// Gives the next offer to a side a new key.
     pub(crate) fn renew_key(&mut self, side: MediaSide) {
-        self.security.iter_mut().for_each(|security| security.renews[side.index()] = true);
+        self.security.iter_mut().for_each(|security| security.needs_new_key[side.index()] = true);
     }
 
     /// Whether a side is offered neither SDES nor DTLS-SRTP.
-    pub(crate) fn offers_plain(&self, to: MediaSide) -> bool {
-        self.security.as_ref().is_none_or(|security| security.offers_plain(to))
+    pub(crate) fn offers_plain_rtp(&self, to: MediaSide) -> bool {
+        self.security.as_ref().is_none_or(|security| security.offers_plain_rtp(to))
     }
 
     /// Whether SRTP may terminate on this node.
-    pub(crate) fn is_secured(&self) -> bool {
-        self.security.is_some() && !self.bypasses()
+    pub(crate) fn may_terminate_srtp(&self) -> bool {
+        self.security.is_some() && !self.bypasses_relay()
     }
 
     /// Replaces the key generator after a takeover.
-    pub(crate) fn make_keys_by(&mut self, maker: MediaKeyGenerator) {
+    pub(crate) fn set_key_generator(&mut self, key_generator: MediaKeyGenerator) {
         if let Some(security) = &mut self.security {
-            security.maker = maker;
+            security.key_generator = key_generator;
         }
     }
 
     /// Makes `offer` the last SDP sent to `side`, so that an answer is matched against it. Needed when several offers
     /// to that side are outstanding, as with forking.
-    pub(crate) fn recall(&mut self, side: MediaSide, offer: &Bytes) {
+    pub(crate) fn set_last_sent_offer(&mut self, side: MediaSide, offer: &Bytes) {
         if self.legs[side.index()].local.last() != Some(offer) {
-            self.legs[side.index()].local.recall(compact(offer));
+            self.legs[side.index()].local.recall(copy_body(offer));
         }
     }
 
     /// Sets a side's SRTP policy, and the properties of its connection that determine its key exchange.
-    pub(crate) fn reach(&mut self, side: MediaSide, policy: Srtp, way: KeyExchangeProperties) {
+    pub(crate) fn set_srtp_policy_of_side(
+        &mut self,
+        side: MediaSide,
+        policy: Srtp,
+        key_exchange: KeyExchangeProperties,
+    ) {
         if let Some(security) = &mut self.security {
-            (security.srtp_policies[side.index()], security.ways[side.index()]) = (policy, way);
+            security.srtp_policies[side.index()] = policy;
+            security.key_exchanges[side.index()] = key_exchange;
         }
     }
 
     /// Sets this node's certificate fingerprint after a restore.
-    pub(crate) fn identify(&mut self, fingerprint: Option<Arc<str>>) {
+    pub(crate) fn set_certificate_fingerprint(&mut self, fingerprint: Option<Arc<str>>) {
         if let Some(security) = &mut self.security {
-            security.maker = security.maker.clone().known_by(fingerprint);
+            security.key_generator = security.key_generator.clone().with_fingerprint(fingerprint);
         }
     }
 
     /// Stores the keys from a DTLS handshake. Returns `false`, and stores nothing, if the stream does not use DTLS-SRTP
     /// in the current session.
-    pub(crate) fn note_keys(&mut self, side: MediaSide, stream: usize, keys: [Keys; 2]) -> bool {
-        let [sent, received] = self.in_force(side);
-        let (sent, received) =
-            (sent.as_ref().and_then(handshake::audio), received.as_ref().and_then(|received| received.media(stream)));
-        let terms = sent.zip(received).and_then(|(sent, received)| handshake::terms(&sent, &received));
+    pub(crate) fn note_dtls_keys(&mut self, side: MediaSide, stream: usize, keys: [Keys; 2]) -> bool {
+        let [sent, received] = self.sdp_with_active_keys(side);
+        let sent = sent.as_ref().and_then(handshake::dtls_audio_stream);
+        let received = received.as_ref().and_then(|received| received.media(stream));
+        let terms = sent.zip(received).and_then(|(sent, received)| handshake::negotiated_parameters(&sent, &received));
         let (Some(security), Some(terms)) = (&mut self.security, terms) else { return false };
-        security.shaken.retain(|shaken| shaken.side != side);
-        security.shaken.push(DtlsKeys { side, stream, with: terms.theirs, keys });
+        security.dtls_keys.retain(|shaken| shaken.side != side);
+        security.dtls_keys.push(DtlsKeys { side, stream, peer_fingerprints: terms.theirs, keys });
         true
     }
 
     /// Discards the DTLS keys that the party on `side` negotiated with another node and has now dropped. Returns
     /// whether to offer the party this node's fingerprint, which is done a limited number of times. A party that
     /// rejects or ignores that offer will start another handshake.
-    pub(crate) fn forget_keys(&mut self, side: MediaSide) -> bool {
+    pub(crate) fn forget_dtls_keys(&mut self, side: MediaSide) -> bool {
         let Some(security) = &mut self.security else { return false };
-        security.shaken.retain(|shaken| shaken.side != side);
+        security.dtls_keys.retain(|shaken| shaken.side != side);
         let is_reoffered = security.reoffers < MAX_DTLS_REKEY_REINVITES;
         security.reoffers += u8::from(is_reoffered);
         is_reoffered
@@ -431,67 +462,91 @@ impl Media {
 
     /// Stores the SRTP state that the relay reports for one side of a stream. Returns `false`, and stores nothing, if
     /// the call does not terminate SRTP.
-    pub(crate) fn note_progress(&mut self, side: MediaSide, stream: usize, progress: [IndexSnapshot; 2]) -> bool {
+    pub(crate) fn note_srtp_indices(&mut self, side: MediaSide, stream: usize, progress: [IndexSnapshot; 2]) -> bool {
         let Some(security) = &mut self.security else { return false };
-        security.reached.retain(|reached| (reached.side, reached.stream) != (side, stream));
-        security.reached.push(SrtpIndices { side, stream, progress: progress.into() });
+        security.srtp_indices.retain(|reached| (reached.side, reached.stream) != (side, stream));
+        security.srtp_indices.push(SrtpIndices { side, stream, progress: progress.into() });
         true
     }
 
     /// The last reported SRTP state of a side in `stream`, or in any stream if that is `None`.
-    pub(super) fn progress(&self, side: MediaSide, stream: Option<usize>) -> Option<Arc<[IndexSnapshot; 2]>> {
+    pub(super) fn reported_srtp_indices(
+        &self,
+        side: MediaSide,
+        stream: Option<usize>,
+    ) -> Option<Arc<[IndexSnapshot; 2]>> {
         let is_its =
             |reached: &&SrtpIndices| reached.side == side && stream.is_none_or(|stream| reached.stream == stream);
-        self.security.as_ref()?.reached.iter().rfind(is_its).map(|reached| reached.progress.clone())
+        self.security.as_ref()?.srtp_indices.iter().rfind(is_its).map(|reached| reached.progress.clone())
     }
 
     /// The last SDP sent to a side.
-    pub(super) fn sent(&self, side: MediaSide) -> Option<SessionDescription> {
+    pub(super) fn last_sent_description(&self, side: MediaSide) -> Option<SessionDescription> {
         SessionDescription::from_bytes(self.legs[side.index()].local.last()?.clone()).ok()
     }
 
     /// The SDP last sent to `side` and the SDP last received from it, which hold the SRTP keys in use. Both are `None`
     /// unless SRTP may terminate on this node.
-    pub(super) fn in_force(&self, side: MediaSide) -> [Option<SessionDescription>; 2] {
-        if self.is_secured() { [self.sent(side), self.received(side)] } else { [None, None] }
+    pub(super) fn sdp_with_active_keys(&self, side: MediaSide) -> [Option<SessionDescription>; 2] {
+        if self.may_terminate_srtp() {
+            [self.last_sent_description(side), self.last_received_description(side)]
+        } else {
+            [None, None]
+        }
     }
 
     /// The SRTP attributes of an offer to a party.
-    pub(super) fn key_offer(&mut self, to: MediaSide, offer: &SessionDescription) -> Result<SdpKeying, SdpError> {
-        let ([sent, received], is_ours) = (self.in_force(to), self.is_secured());
-        if let Some(security) = self.security.as_mut().filter(|_| is_ours) {
-            return security.key_offer(to, [sent.as_ref(), received.as_ref()], offer, &self.ports);
+    pub(super) fn build_offer_keying(
+        &mut self,
+        to: MediaSide,
+        offer: &SessionDescription,
+    ) -> Result<SdpKeying, SdpError> {
+        let [sent, received] = self.sdp_with_active_keys(to);
+        let is_ours = self.may_terminate_srtp();
+        if let Some(security) = self.security.as_mut()
+            && is_ours
+        {
+            return security.build_offer_keying(to, [sent.as_ref(), received.as_ref()], offer, &self.ports);
         }
         // Keys that would be stripped must not be mandatory.
         let is_required = self.security.as_ref().is_some_and(|it| it.srtp_policies.contains(&Srtp::Required));
         let needs =
             |it: Stream<'_>| it.cryptos().next().is_some() && (is_required || it.protocol() != MediaProtocol::Rtp);
-        Some(self.passing()).filter(|passing| !(passing.hides && offer.medias().any(needs))).ok_or(SdpError::NoKeys)
+        Some(self.end_to_end_keying())
+            .filter(|passing| !(passing.strips_sdes_keys && offer.medias().any(needs)))
+            .ok_or(SdpError::NoKeys)
     }
 
     /// The SRTP attributes for SDP whose keys pass end to end. Strips keys that unencrypted signalling would expose.
-    pub(super) fn passing(&self) -> SdpKeying {
-        let is_read = self.security.as_ref().is_some_and(|security| security.ways.iter().any(|way| way.is_read));
-        SdpKeying { hides: is_read && self.bypasses(), ..SdpKeying::default() }
+    pub(super) fn end_to_end_keying(&self) -> SdpKeying {
+        let is_read = self
+            .security
+            .as_ref()
+            .is_some_and(|security| security.key_exchanges.iter().any(|key_exchange| key_exchange.is_read));
+        SdpKeying { strips_sdes_keys: is_read && self.bypasses_relay(), ..SdpKeying::default() }
     }
 
     /// The SRTP attributes of our answer to `from`'s offer, derived from the other side's `answer`.
-    pub(super) fn key_answer(
+    pub(super) fn build_answer_keying(
         &mut self,
         from: MediaSide,
         offer: &SessionDescription,
         answer: &SessionDescription,
     ) -> SdpKeying {
-        let ([sent, received], is_ours) = (self.in_force(from), self.is_secured());
-        let Some(security) = self.security.as_mut().filter(|_| is_ours) else { return self.passing() };
+        let [sent, received] = self.sdp_with_active_keys(from);
+        let is_ours = self.may_terminate_srtp();
+        if !is_ours {
+            return self.end_to_end_keying();
+        }
+        let Some(security) = self.security.as_mut() else { return self.end_to_end_keying() };
         if let Some(keyed) =
-            security.answer_handshake(from, [sent.as_ref(), received.as_ref()], [offer, answer], &self.ports)
+            security.dtls_answer_keying(from, [sent.as_ref(), received.as_ref()], [offer, answer], &self.ports)
         {
             return keyed;
         }
         let stream = |(index, (offered, answered)): (usize, (Stream<'_>, Stream<'_>))| {
             let before = [&sent, &received].map(|session| session.as_ref().and_then(|session| session.media(index)));
-            offered.is_rtp().then(|| security.answer(from, before, &offered, &answered))
+            offered.is_rtp().then(|| security.stream_answer_keying(from, before, &offered, &answered))
         };
         SdpKeying {
             streams: offer.medias().zip(answer.medias()).enumerate().map(stream).collect(),
@@ -501,17 +556,17 @@ impl Media {
 
     /// Checks that an answer from `from` has the keys that it needs.
     pub(super) fn check_keys(&mut self, from: MediaSide, answer: &SessionDescription) -> Result<(), SdpError> {
-        let [sent, _] = self.in_force(from);
+        let [sent, _] = self.sdp_with_active_keys(from);
         if let (Some(security), Some(sent)) = (&mut self.security, sent) {
-            security.check(from, &sent, answer)?;
-            security.renews[from.index()] = false;
+            security.check_answer_keys(from, &sent, answer)?;
+            security.needs_new_key[from.index()] = false;
         }
         Ok(())
     }
 
     /// The protocol and encryption of a stream on one side, from the SDP sent to it (`sent`) and received from it
     /// (`received`).
-    pub(super) fn protect(
+    pub(super) fn stream_protection(
         &self,
         side: MediaSide,
         sent: Option<Stream<'_>>,
@@ -526,9 +581,9 @@ impl Media {
         let Some(received) = received.filter(Stream::is_rtp) else {
             return StreamProtection::new(protocol, MediaEncryption::Clear);
         };
-        if let Some(terms) = sent.and_then(|sent| handshake::terms(&sent, &received)) {
-            let is_its = |shaken: &&DtlsKeys| shaken.side == side && shaken.with == terms.theirs;
-            let keys = security.shaken.iter().find(is_its).map(|shaken| shaken.keys.clone());
+        if let Some(terms) = sent.and_then(|sent| handshake::negotiated_parameters(&sent, &received)) {
+            let is_its = |shaken: &&DtlsKeys| shaken.side == side && shaken.peer_fingerprints == terms.theirs;
+            let keys = security.dtls_keys.iter().find(is_its).map(|shaken| shaken.keys.clone());
             let protection =
                 keys.map_or(MediaEncryption::Awaited, |[ours, theirs]| MediaEncryption::Keys { ours, theirs });
             return StreamProtection {
@@ -536,7 +591,7 @@ impl Media {
                 ..StreamProtection::new(MediaProtocol::Rtp, protection)
             };
         }
-        let protection = match sent.and_then(|sent| agreed(&sent, &received)) {
+        let protection = match sent.and_then(|sent| negotiated_keys(&sent, &received)) {
             Some([ours, theirs]) => MediaEncryption::Keys { ours, theirs },
             None if security.srtp_policy(side) == Srtp::Required || received.protocol() != MediaProtocol::Rtp => {
                 MediaEncryption::Awaited
@@ -548,7 +603,7 @@ impl Media {
 
     /// Whether the media of `offer` is certain to be unencrypted, so that it may be relayed before side `to` answers.
     pub(super) fn is_plain(&self, to: MediaSide, offer: &SessionDescription) -> bool {
-        let has_keys = || is_shaken(offer) || offer.medias().any(|stream| stream.cryptos().next().is_some());
-        self.security.as_ref().is_none_or(|security| security.offers_plain(to) && !has_keys())
+        let has_keys = || uses_dtls_srtp(offer) || offer.medias().any(|stream| stream.cryptos().next().is_some());
+        self.security.as_ref().is_none_or(|security| security.offers_plain_rtp(to) && !has_keys())
     }
 }

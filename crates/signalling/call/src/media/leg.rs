@@ -18,7 +18,7 @@ pub(crate) struct LegMedia {
     pub(crate) dropped_codecs: u8,
     /// If the media bypasses the relay: the last SDP sent to the party, once that may differ from the other party's
     /// last. A checkpoint stores it in its extension block.
-    pub(crate) passed: Option<Box<Bytes>>,
+    pub(crate) last_bypass_sdp: Option<Box<Bytes>>,
 }
 
 impl Default for LegMedia {
@@ -29,7 +29,13 @@ impl Default for LegMedia {
 
 impl LegMedia {
     pub(super) const fn new(seed: u64) -> Self {
-        Self { local: LocalDescription::new(seed), remote: None, codecs: None, dropped_codecs: 0, passed: None }
+        Self {
+            local: LocalDescription::new(seed),
+            remote: None,
+            codecs: None,
+            dropped_codecs: 0,
+            last_bypass_sdp: None,
+        }
     }
 }
 

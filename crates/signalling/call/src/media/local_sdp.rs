@@ -5,7 +5,7 @@
 use crate::effect::{Effect, MediaSide};
 use crate::media::Media;
 use crate::media::recoding::{events_at, is_live_audio, payload_of};
-use crate::media::services::{convertible, is_event};
+use crate::media::services::{convertible_codec, is_event};
 use bytes::Bytes;
 use schema::Srtp;
 use sip::sdp::{MediaDirection, RtpPayloadFormat, SdpError, SessionDescription};
@@ -16,12 +16,16 @@ use transcoder::Codec;
 const LOCAL_SDP_SESSION_LINES: &str = "v=0\r\no=- 1 1 IN IP4 192.0.2.0\r\ns=-\r\nc=IN IP4 192.0.2.0\r\nt=0 0\r\n";
 
 /// Accepts the first audio stream that has a codec the engine supports. Fails if there is none.
-pub(crate) fn answer(offer: Bytes) -> Result<Bytes, SdpError> {
+pub(crate) fn build_answer(offer: Bytes) -> Result<Bytes, SdpError> {
     let offer = SessionDescription::from_bytes(offer)?;
-    let (mut body, mut has_audio) = (LOCAL_SDP_SESSION_LINES.to_owned(), false);
+    let mut body = LOCAL_SDP_SESSION_LINES.to_owned();
+    let mut has_audio = false;
     for stream in offer.medias() {
-        let codec = stream.payloads().find(|payload| convertible(payload).is_some());
-        if let Some(codec) = codec.filter(|_| is_live_audio(&stream) && !has_audio) {
+        let codec = stream.payloads().find(|payload| convertible_codec(payload).is_some());
+        if let Some(codec) = codec
+            && is_live_audio(&stream)
+            && !has_audio
+        {
             has_audio = true;
             let events = stream.payloads().filter(is_event).min_by_key(|events| events.clock != codec.clock);
             let payloads: Vec<_> = [RtpPayloadFormat { fmtp: None, ..codec }].into_iter().chain(events).collect();
@@ -44,19 +48,21 @@ pub(crate) fn answer(offer: Bytes) -> Result<Bytes, SdpError> {
 }
 
 /// Offers all codecs that the engine supports.
-pub(crate) fn offer() -> Bytes {
-    offer_of(Codec::STANDARD.into_iter().filter(|codec| codec.is_available()))
+pub(crate) fn build_offer() -> Bytes {
+    build_offer_with_codecs(Codec::STANDARD.into_iter().filter(|codec| codec.is_available()))
 }
 
 impl Media {
     /// Answers the open `offer`, as it was written for the local party on `side`. Returns the SDP for the offerer.
     pub(crate) fn answer_locally(
         &mut self,
-        out: &mut VecDeque<Effect>,
+        effects: &mut VecDeque<Effect>,
         side: MediaSide,
         offer: Bytes,
     ) -> Result<Bytes, SdpError> {
-        answer(offer).and_then(|sdp| self.answer(out, side, &sdp, true, true)).inspect_err(|_| self.close_offer())
+        build_answer(offer)
+            .and_then(|sdp| self.process_answer(effects, side, &sdp, true, true))
+            .inspect_err(|_| self.close_offer())
     }
 
     /// An offer to the callee in place of the caller's: of the trunks' `codecs`, or else of G.711. An emergency call
@@ -65,15 +71,15 @@ impl Media {
         if is_emergency {
             self.services.get_or_insert_default().transcodes = true;
         }
-        let offer = self.own_session()?;
-        self.without_callers_keys(|media| media.offer_to(MediaSide::B, &offer))
+        let offer = self.own_offer_template()?;
+        self.without_callers_keys(|media| media.write_offer_with_allowed_codecs(MediaSide::B, &offer))
     }
 
     /// The SDP from which [`Self::own_offer`] is written.
-    pub(super) fn own_session(&self) -> Result<SessionDescription, SdpError> {
+    pub(super) fn own_offer_template(&self) -> Result<SessionDescription, SdpError> {
         let codecs = &self.legs[MediaSide::B.index()].codecs;
         let known = Codec::STANDARD.into_iter().chain([Codec::G729]);
-        SessionDescription::from_bytes(offer_of(
+        SessionDescription::from_bytes(build_offer_with_codecs(
             known.filter(|codec| codecs.is_some() || matches!(codec, Codec::Pcma | Codec::Pcmu)),
         ))
     }
@@ -81,19 +87,20 @@ impl Media {
     /// Runs `negotiate` for a caller that has sent no SDP. Its keys are checked in its answer.
     pub(super) fn without_callers_keys<T>(&mut self, negotiate: impl FnOnce(&mut Self) -> T) -> T {
         let (policy, link) = self.security_of(MediaSide::A).unwrap_or_default();
-        self.reach(MediaSide::A, policy.min(Srtp::Optional), link);
+        self.set_srtp_policy_of_side(MediaSide::A, policy.min(Srtp::Optional), link);
         let result = negotiate(self);
-        self.reach(MediaSide::A, policy, link);
+        self.set_srtp_policy_of_side(MediaSide::A, policy, link);
         result
     }
 
     /// Notes that the open offer is also the callee's answer to [`Self::own_offer`], so that its keys remain valid.
     pub(crate) fn settle_own_offer(&mut self) {
-        self.legs[MediaSide::B.index()].remote = self.offer.as_ref().map(|offer| super::compact(offer.session.body()));
+        self.legs[MediaSide::B.index()].remote =
+            self.offer.as_ref().map(|offer| super::copy_body(offer.session.body()));
     }
 }
 
-fn offer_of(codecs: impl Iterator<Item = Codec>) -> Bytes {
+fn build_offer_with_codecs(codecs: impl Iterator<Item = Codec>) -> Bytes {
     let codecs = codecs.map(payload_of);
     let mut body = LOCAL_SDP_SESSION_LINES.to_owned();
     write_stream(

@@ -8,12 +8,12 @@ use std::net::IpAddr;
 
 impl Media {
     /// Our media addresses towards leg A and leg B; `None` if the media bypasses the relay.
-    pub(crate) fn hosts(&self) -> Option<[IpAddr; 2]> {
+    pub(crate) fn local_media_addresses(&self) -> Option<[IpAddr; 2]> {
         self.ports.first().map(|sides| sides.map(|port| port.ip()))
     }
 
     /// The ports needed for `streams` streams between parties at these addresses.
-    pub(crate) fn wanted(&self, streams: usize, peers: [IpAddr; 2]) -> RelayPortRequests {
+    pub(crate) fn needed_ports(&self, streams: usize, peers: [IpAddr; 2]) -> RelayPortRequests {
         let port = |stream, side: usize| RelayPortRequest {
             peer: peers[side],
             held: self.ports.iter().map(|sides| sides[side]).nth(stream),
@@ -26,7 +26,7 @@ impl Media {
 
 /// A party's media address as seen from this node: the address in its SDP or, behind NAT, its SIP source address
 /// `heard`. For another call of ours, `heard` is unspecified.
-pub(crate) fn place(heard: IpAddr, received: Option<&SessionDescription>) -> IpAddr {
+pub(crate) fn party_media_address(heard: IpAddr, received: Option<&SessionDescription>) -> IpAddr {
     // A dual-stack socket reports IPv4 as `::ffff:192.0.2.1`.
     let heard = heard.to_canonical();
     let declared = received

@@ -19,10 +19,13 @@ impl Media {
         sdp: &SessionDescription,
         offer: Option<&SessionDescription>,
     ) -> Option<SessionDescription> {
-        if self.preconditions.filter(|_| !self.bypasses())?[to.index()] == Preconditions::Off {
+        if self.bypasses_relay() {
+            return None;
+        }
+        if self.preconditions?[to.index()] == Preconditions::Off {
             return replaced(sdp, PreconditionStatus::Omitted);
         }
-        let received = self.received(to);
+        let received = self.last_received_description(to);
         let status = offer.map(PreconditionStatus::Answer).or_else(|| received.as_ref().map(PreconditionStatus::Offer));
         replaced(sdp, status.unwrap_or(PreconditionStatus::FirstOffer))
     }

@@ -29,39 +29,43 @@ pub(super) struct LastExchangedSdp {
 
 impl LastExchangedSdp {
     /// The formats of a stream in the sent and in the received SDP.
-    fn formats(&self, stream: usize) -> [Vec<RtpPayloadFormat<'_>>; 2] {
-        let sent = self.sent.as_ref().and_then(|sent| handshake::section(sent, stream, Some(stream)));
+    fn stream_formats(&self, stream: usize) -> [Vec<RtpPayloadFormat<'_>>; 2] {
+        let sent = self.sent.as_ref().and_then(|sent| handshake::find_media_section(sent, stream, Some(stream)));
         let received = self.received.as_ref().and_then(|received| received.media(stream));
         [sent, received]
             .map(|media| media.iter().filter(|media| !media.is_rejected()).flat_map(Stream::payloads).collect())
     }
 
     /// The codec in use on a stream.
-    fn codec(&self, stream: usize) -> Option<Codec> {
-        let [sent, received] = self.formats(stream);
-        received.iter().find(|payload| !payload.is_auxiliary() && lists(&sent, payload)).and_then(codec_of)
+    fn codec_in_use(&self, stream: usize) -> Option<Codec> {
+        let [sent, received] = self.stream_formats(stream);
+        received.iter().find(|payload| !payload.is_auxiliary() && lists_format(&sent, payload)).and_then(codec_of)
     }
 
     /// The format of RFC 4733 events in use on a stream.
-    fn events(&self, stream: usize) -> Option<RtpPayloadFormat<'static>> {
-        let [sent, received] = self.formats(stream);
-        let events = sent.iter().find(|payload| is_event(payload) && lists(&received, payload))?;
+    fn telephone_event_format(&self, stream: usize) -> Option<RtpPayloadFormat<'static>> {
+        let [sent, received] = self.stream_formats(stream);
+        let events = sent.iter().find(|payload| is_event(payload) && lists_format(&received, payload))?;
         Some(RtpPayloadFormat { number: events.number, ..events_at(events.clock) })
     }
 
     /// The `source` SDP with the formats that the party was last sent. With `narrow`, only those that it accepted.
-    pub(super) fn repeat(&self, source: &SessionDescription, narrow: bool) -> Option<SessionDescription> {
+    pub(super) fn with_last_sent_formats(
+        &self,
+        source: &SessionDescription,
+        narrow: bool,
+    ) -> Option<SessionDescription> {
         self.received.as_ref()?;
-        recode(source, |stream, _| {
-            let [mut payloads, received] = self.formats(stream);
-            payloads.retain(|payload| !narrow || lists(&received, payload));
-            let ptime = handshake::section(self.sent.as_ref()?, stream, Some(stream))?.ptime();
+        replace_audio_formats(source, |stream, _| {
+            let [mut payloads, received] = self.stream_formats(stream);
+            payloads.retain(|payload| !narrow || lists_format(&received, payload));
+            let ptime = handshake::find_media_section(self.sent.as_ref()?, stream, Some(stream))?.ptime();
             has_codec(&payloads).then_some(ReplacementStreamFormats { payloads, ptime })
         })
     }
 }
 
-pub(super) fn lists(payloads: &[RtpPayloadFormat<'_>], payload: &RtpPayloadFormat<'_>) -> bool {
+pub(super) fn lists_format(payloads: &[RtpPayloadFormat<'_>], payload: &RtpPayloadFormat<'_>) -> bool {
     payloads.iter().any(|listed| same_format(listed, payload))
 }
 
@@ -70,7 +74,7 @@ fn has_codec(payloads: &[RtpPayloadFormat<'_>]) -> bool {
 }
 
 /// Gives each live audio stream the formats that `choose` returns for it.
-fn recode<'a>(
+fn replace_audio_formats<'a>(
     session: &'a SessionDescription,
     choose: impl Fn(usize, Stream<'a>) -> Option<ReplacementStreamFormats<'a>>,
 ) -> Option<SessionDescription> {
@@ -79,19 +83,23 @@ fn recode<'a>(
 }
 
 /// `sdp` with the first of the `other` SDP's codecs that it has, and with the auxiliary formats of both.
-pub(super) fn narrowed(sdp: &SessionDescription, other: &SessionDescription) -> Option<SessionDescription> {
-    let (own, others) =
-        (Vec::from_iter(sdp.live_audio()?.1.payloads()), Vec::from_iter(other.live_audio()?.1.payloads()));
-    let codec = others.iter().find(|it| !it.is_auxiliary() && lists(&own, it))?;
-    let is_kept = |it: &RtpPayloadFormat<'_>| same_format(it, codec) || (it.is_auxiliary() && lists(&others, it));
-    recode(sdp, |_, stream| {
+pub(super) fn narrow_to_common_codec(
+    sdp: &SessionDescription,
+    other: &SessionDescription,
+) -> Option<SessionDescription> {
+    let own = Vec::from_iter(sdp.live_audio()?.1.payloads());
+    let others = Vec::from_iter(other.live_audio()?.1.payloads());
+    let codec = others.iter().find(|it| !it.is_auxiliary() && lists_format(&own, it))?;
+    let is_kept =
+        |it: &RtpPayloadFormat<'_>| same_format(it, codec) || (it.is_auxiliary() && lists_format(&others, it));
+    replace_audio_formats(sdp, |_, stream| {
         Some(ReplacementStreamFormats { payloads: stream.payloads().filter(is_kept).collect(), ptime: None })
     })
 }
 
 /// Whether both have audio, but no codec in common.
 pub(crate) fn lacks_common_codec(one: &SessionDescription, other: &SessionDescription) -> bool {
-    one.live_audio().is_some() && other.live_audio().is_some() && narrowed(one, other).is_none()
+    one.live_audio().is_some() && other.live_audio().is_some() && narrow_to_common_codec(one, other).is_none()
 }
 
 pub(super) fn is_live_audio(stream: &Stream<'_>) -> bool {
@@ -126,7 +134,7 @@ pub(super) const fn events_at(clock: u32) -> RtpPayloadFormat<'static> {
 }
 
 /// The codec list that lets all formats of a recoded offer pass in their order, and applies `codecs` to other streams.
-pub(super) fn widened(codecs: &AllowedCodecs, offer: &SessionDescription) -> AllowedCodecs {
+pub(super) fn allow_recoded_formats(codecs: &AllowedCodecs, offer: &SessionDescription) -> AllowedCodecs {
     let others = codecs.as_deref()?.iter().filter(|name| ***name != *NO_TELEPHONE_EVENT).cloned();
     let audio = offer.live_audio().into_iter().flat_map(|(_, audio)| audio.payloads());
     Some(audio.map(|payload| Arc::from(payload.name)).chain(others).collect())
@@ -135,82 +143,89 @@ pub(super) fn widened(codecs: &AllowedCodecs, offer: &SessionDescription) -> All
 impl Media {
     /// The audio codec in use with the party on `side`.
     pub(crate) fn codec_of(&self, side: MediaSide) -> Option<Codec> {
-        self.history(side).codec(self.received(side)?.live_audio()?.0)
+        self.last_exchanged_sdp(side).codec_in_use(self.last_received_description(side)?.live_audio()?.0)
     }
 
     /// The number of audio codecs in the last SDP of the party on `side`.
     pub(crate) fn codec_count(&self, side: MediaSide) -> usize {
         let count =
             |sdp: SessionDescription| Some(sdp.live_audio()?.1.payloads().filter(|it| !it.is_auxiliary()).count());
-        self.received(side).and_then(count).unwrap_or(0)
+        self.last_received_description(side).and_then(count).unwrap_or(0)
     }
 
     /// Whether the party's last SDP is an answer that may have left codecs out. A browser's lists all that it shares.
     pub(crate) fn may_have_more_codecs(&self, side: MediaSide) -> bool {
-        self.offerer != side && !self.bypasses() && self.received(side).is_some_and(|sdp| !super::is_shaken(&sdp))
+        self.offerer != side
+            && !self.bypasses_relay()
+            && self.last_received_description(side).is_some_and(|sdp| !super::uses_dtls_srtp(&sdp))
     }
 
     /// Answers a new `offer` of the party on `side` with the codec in use, without involving the other party.
-    pub(crate) fn answer_unchanged(
+    pub(crate) fn answer_with_current_codec(
         &mut self,
-        out: &mut VecDeque<Effect>,
+        effects: &mut VecDeque<Effect>,
         side: MediaSide,
         offer: &bytes::Bytes,
     ) -> Option<bytes::Bytes> {
-        let (offer, others) = (SessionDescription::from_bytes(offer.clone()).ok()?, self.received(side.other())?);
-        let answer = narrowed(&others, &self.received(side)?).unwrap_or(others);
-        self.exchange(out, side, &offer, answer.body()).ok()
+        let offer = SessionDescription::from_bytes(offer.clone()).ok()?;
+        let others = self.last_received_description(side.other())?;
+        let answer = narrow_to_common_codec(&others, &self.last_received_description(side)?).unwrap_or(others);
+        self.complete_exchange(effects, side, &offer, answer.body()).ok()
     }
 
     /// Whether transcoding is off, but would be possible for the party on `side`.
     pub(crate) fn could_transcode(&self, side: MediaSide) -> bool {
         let is_convertible = self.codec_of(side).is_some_and(|it| Codec::STANDARD.contains(&it) && it.is_available());
-        is_convertible && !self.bypasses() && self.services.as_ref().is_none_or(|services| !services.transcodes)
+        is_convertible && !self.bypasses_relay() && self.services.as_ref().is_none_or(|services| !services.transcodes)
     }
 
     /// Enables transcoding although no trunk asks for it, if the engine has the capacity.
-    pub(crate) fn allow_transcoding(&mut self, env: &NodeContextWithTime<'_>) {
+    pub(crate) fn allow_transcoding(&mut self, context: &NodeContextWithTime<'_>) {
         if let Some(services) = &mut self.services {
-            services.transcodes |= !env.settings.engine_budget.is_spent();
+            services.transcodes |= !context.settings.engine_budget.is_spent();
         }
     }
 
     /// Transcodes for the party on `side`, which stays with `codec`. `None` if that is not possible.
-    pub(crate) fn keep_codec(
+    pub(crate) fn transcode_to_keep_codec(
         &mut self,
-        out: &mut VecDeque<Effect>,
-        env: &NodeContextWithTime<'_>,
+        effects: &mut VecDeque<Effect>,
+        context: &NodeContextWithTime<'_>,
         side: MediaSide,
         codec: Codec,
     ) -> Option<()> {
-        let (own, others) = (self.received(side)?, self.received(side.other())?);
-        let offer = recode(&own, |_, stream| {
+        let own = self.last_received_description(side)?;
+        let others = self.last_received_description(side.other())?;
+        let offer = replace_audio_formats(&own, |_, stream| {
             let payloads = stream.payloads().filter(|it| it.is_auxiliary() || codec_of(it) == Some(codec)).collect();
             Some(ReplacementStreamFormats { payloads, ptime: None })
         })?;
-        self.allow_transcoding(env);
-        self.exchange(out, side, &offer, others.body()).ok()?;
-        out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+        self.allow_transcoding(context);
+        self.complete_exchange(effects, side, &offer, others.body()).ok()?;
+        effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         (self.codec_of(side) == Some(codec)).then_some(())
     }
 
     /// An offer that prefers the codecs in which a call can be recorded and get music on hold; `None` if it needs no
     /// change. The others are removed only for a required recording, because the receiver may have nothing else.
-    pub(super) fn decodable_first(&self, offer: &SessionDescription) -> Option<SessionDescription> {
+    pub(super) fn put_decodable_codec_first(&self, offer: &SessionDescription) -> Option<SessionDescription> {
         let has_music = |services: &MediaServices| services.profiles.iter().any(|profile| profile.hold.is_some());
         let services =
-            self.services.as_deref().filter(|it| (it.bridge.is_shared() || has_music(it)) && !self.bypasses())?;
+            self.services.as_deref().filter(|it| (it.bridge.is_shared() || has_music(it)) && !self.bypasses_relay())?;
         let is_opaque = |payload: &RtpPayloadFormat<'_>| {
-            !payload.is_auxiliary() && services.profiles.iter().all(|profile| profile.convertible(payload).is_none())
+            !payload.is_auxiliary()
+                && services.profiles.iter().all(|profile| profile.convertible_codec(payload).is_none())
         };
         let (index, audio) = offer.live_audio()?;
         let (opaque, mut payloads): (Vec<_>, Vec<_>) = audio.payloads().partition(is_opaque);
         if opaque.is_empty() || !has_codec(&payloads) {
             return None;
         }
-        payloads.extend(opaque.into_iter().filter(|_| !self.is_recording_required()));
+        if !self.is_recording_required() {
+            payloads.extend(opaque);
+        }
         payloads.sort_by_key(RtpPayloadFormat::is_auxiliary);
-        recode(offer, |stream, _| {
+        replace_audio_formats(offer, |stream, _| {
             (stream == index).then(|| ReplacementStreamFormats { payloads: payloads.clone(), ptime: None })
         })
     }
@@ -219,7 +234,7 @@ impl Media {
 impl MediaServices {
     /// The other party's `offer` with the formats for the party on `to`. `codecs` are those that both allow, in order.
     /// `None` if its audio has no codec that the party could be offered.
-    pub(super) fn offer(
+    pub(super) fn recode_offer(
         &self,
         to: MediaSide,
         offer: &SessionDescription,
@@ -227,28 +242,30 @@ impl MediaServices {
         [history, senders]: &[LastExchangedSdp; 2],
     ) -> Option<SessionDescription> {
         let choose = |stream: usize, source| {
-            let ([_, mut listed], current) = (history.formats(stream), history.codec(stream));
+            let [_, mut listed] = history.stream_formats(stream);
+            let current = history.codec_in_use(stream);
             // A callee's answer may hide that it has G.711. If it has not, it rejects the fax and the call continues.
-            if is_voiceband_data(&source) && current.is_some() && current == senders.codec(stream) {
+            if is_voiceband_data(&source) && current.is_some() && current == senders.codec_in_use(stream) {
                 listed.extend([Codec::Pcma, Codec::Pcmu].map(payload_of));
             }
-            let mut payloads = self.offered(to, &source, codecs, current, &listed);
+            let mut payloads = self.formats_to_offer(to, &source, codecs, current, &listed);
             // Some phones support events only at 8 kHz, whatever the codec, so keep the format that is in use.
             if self.profile(to.other()).takes_any_digits()
-                && let Some(events) = history.events(stream).filter(|events| !lists(&payloads, events))
+                && let Some(events) =
+                    history.telephone_event_format(stream).filter(|events| !lists_format(&payloads, events))
                 && let Some(first) = payloads.iter().position(is_event)
             {
                 payloads.insert(first, events);
             }
-            let payloads = numbered(payloads, &history.formats(stream).concat());
+            let payloads = assign_payload_types(payloads, &history.stream_formats(stream).concat());
             has_codec(&payloads).then_some(ReplacementStreamFormats { payloads, ptime: None })
         };
         let (stream, audio) = offer.live_audio()?;
-        choose(stream, audio).and_then(|_| recode(offer, choose))
+        choose(stream, audio).and_then(|_| replace_audio_formats(offer, choose))
     }
 
     /// `current` is the receiver's codec, and `listed` are the formats that it is taken to support.
-    fn offered<'a>(
+    fn formats_to_offer<'a>(
         &self,
         to: MediaSide,
         source: &Stream<'a>,
@@ -256,57 +273,65 @@ impl MediaServices {
         current: Option<Codec>,
         listed: &[RtpPayloadFormat<'_>],
     ) -> Vec<RtpPayloadFormat<'a>> {
-        let (receiver, sender) = (self.profile(to), self.profile(to.other()));
-        let usable = source.payloads().filter(|payload| sender.allows(payload));
+        let receiver = self.profile(to);
+        let sender = self.profile(to.other());
+        let usable = source.payloads().filter(|payload| sender.allows_format(payload));
         let (mut events, mut payloads): (Vec<_>, Vec<_>) = usable.partition(is_event);
-        let can_transcode = self.transcodes && payloads.iter().any(|payload| sender.convertible(payload).is_some());
+        let can_transcode =
+            self.transcodes && payloads.iter().any(|payload| sender.convertible_codec(payload).is_some());
         let rank = |codecs: &AllowedCodecs, name: &str| match codecs {
             Some(codecs) => codecs.iter().position(|codec| codec.eq_ignore_ascii_case(name)),
             None => Some(0),
         };
-        payloads.retain(|payload| receiver.allows(payload) && rank(codecs, payload.name).is_some());
+        payloads.retain(|payload| receiver.allows_format(payload) && rank(codecs, payload.name).is_some());
         payloads.sort_by_key(|payload| rank(codecs, payload.name));
         // A receiver that has a choice may stay with a codec that the sender has dropped for a fax.
-        let is_shared = payloads.iter().any(|it| lists(listed, it) && sender.convertible(it).is_some());
+        let is_shared = payloads.iter().any(|it| lists_format(listed, it) && sender.convertible_codec(it).is_some());
         let known = Codec::STANDARD.into_iter().chain(Codec::LICENSED);
-        let mut added = Vec::from_iter(known.filter(|_| can_transcode && !is_shared).map(payload_of));
+        let mut added = if can_transcode && !is_shared { Vec::from_iter(known.map(payload_of)) } else { Vec::new() };
         added.retain(|payload| {
-            receiver.convertible(payload).is_some() && receiver.allows(payload) && !lists(&payloads, payload)
+            receiver.convertible_codec(payload).is_some()
+                && receiver.allows_format(payload)
+                && !lists_format(&payloads, payload)
         });
         let own_rank = |name: &str| receiver.codecs.iter().position(|codec| codec.eq_ignore_ascii_case(name));
         added.sort_by_key(|payload| (codec_of(payload) != current, own_rank(payload.name)));
-        let wants_events = self.wants_events(to, !events.is_empty());
+        let wants_events = self.wants_telephone_events(to, !events.is_empty());
         // Events need the clock rate of their codec (RFC 4733 §2.1). The source's own pairs are left as they are.
         let unpaired = if events.is_empty() { 0 } else { payloads.len() };
         payloads.extend(added);
         for codec in payloads[unpaired..].iter().filter(|payload| !payload.is_auxiliary()) {
-            if !lists(&events, &events_at(codec.clock)) {
+            if !lists_format(&events, &events_at(codec.clock)) {
                 events.push(events_at(codec.clock));
             }
         }
-        payloads.extend(events.into_iter().filter(|_| wants_events));
+        if wants_events {
+            payloads.extend(events);
+        }
         payloads
     }
 
     /// Whether RFC 4733 is negotiated with the party on `side`.
-    fn wants_events(&self, side: MediaSide, other_has_events: bool) -> bool {
+    fn wants_telephone_events(&self, side: MediaSide, other_has_events: bool) -> bool {
         let profile = self.profile(side);
         let is_useful = other_has_events || self.converts_digits();
-        profile.allows(&events_at(8000)) && profile.method().map_or(is_useful, |dtmf| dtmf == Dtmf::Rfc4733)
+        profile.allows_format(&events_at(8000)) && profile.dtmf_method().map_or(is_useful, |dtmf| dtmf == Dtmf::Rfc4733)
     }
 
     /// The other party's `answer` with the formats for the party on `to`, which made `offer`.
-    pub(super) fn answer(
+    pub(super) fn recode_answer(
         &self,
         to: MediaSide,
         offer: &SessionDescription,
         answer: &SessionDescription,
         history: &LastExchangedSdp,
     ) -> Option<SessionDescription> {
-        recode(answer, |stream, source| self.answered(to, &offer.media(stream)?, &source, history.codec(stream)))
+        replace_audio_formats(answer, |stream, source| {
+            self.formats_to_answer(to, &offer.media(stream)?, &source, history.codec_in_use(stream))
+        })
     }
 
-    fn answered<'a>(
+    fn formats_to_answer<'a>(
         &self,
         to: MediaSide,
         offer: &Stream<'a>,
@@ -314,9 +339,10 @@ impl MediaServices {
         current: Option<Codec>,
     ) -> Option<ReplacementStreamFormats<'a>> {
         let allowed = |side, stream: &Stream<'a>| -> (Vec<_>, Vec<_>) {
-            stream.payloads().filter(|payload| self.profile(side).allows(payload)).partition(is_event)
+            stream.payloads().filter(|payload| self.profile(side).allows_format(payload)).partition(is_event)
         };
-        let ((offered_events, offered), (their_events, theirs)) = (allowed(to, offer), allowed(to.other(), answer));
+        let (offered_events, offered) = allowed(to, offer);
+        let (their_events, theirs) = allowed(to.other(), answer);
         let renumbered = |payload: &RtpPayloadFormat<'a>| {
             let same = || offered.iter().filter(|offered| same_format(offered, payload));
             let number = same().find(|offered| offered.number == payload.number).or_else(|| same().next())?.number;
@@ -325,13 +351,16 @@ impl MediaServices {
         let mut recoding =
             ReplacementStreamFormats { payloads: theirs.iter().filter_map(renumbered).collect(), ptime: None };
         let preferred = theirs.iter().find(|payload| !payload.is_auxiliary())?;
-        let (receiver, sender) = (self.profile(to), self.profile(to.other()));
-        let is_shared =
-            lists(&offered, preferred) || recoding.payloads.iter().any(|shared| sender.convertible(shared).is_some());
-        let own = offered.iter().filter_map(|payload| Some((*payload, receiver.convertible(payload)?)));
+        let receiver = self.profile(to);
+        let sender = self.profile(to.other());
+        let is_shared = lists_format(&offered, preferred)
+            || recoding.payloads.iter().any(|shared| sender.convertible_codec(shared).is_some());
+        let own = offered.iter().filter_map(|payload| Some((*payload, receiver.convertible_codec(payload)?)));
         let own = own.min_by_key(|(_, codec)| Some(*codec) != current);
-        if let Some((payload, codec)) =
-            own.filter(|_| !is_shared && self.transcodes && sender.convertible(preferred).is_some())
+        if let Some((payload, codec)) = own
+            && !is_shared
+            && self.transcodes
+            && sender.convertible_codec(preferred).is_some()
         {
             // An answer repeats the framing and the modes of AMR (RFC 4867 §8.3.1).
             let fmtp = if let Codec::Amr(_) = codec { payload.fmtp } else { codec.fmtp() };
@@ -340,19 +369,25 @@ impl MediaServices {
         }
         let clock = recoding.payloads.iter().find(|payload| !payload.is_auxiliary())?.clock;
         // Events in the same format on both legs can be relayed without the engine.
-        let is_relayed = |events: &RtpPayloadFormat<'_>| recoding.ptime.is_none() && lists(&their_events, events);
+        let is_relayed =
+            |events: &RtpPayloadFormat<'_>| recoding.ptime.is_none() && lists_format(&their_events, events);
         let events = offered_events.iter().min_by_key(|events| (!is_relayed(events), events.clock != clock)).copied();
-        recoding.payloads.extend(events.filter(|_| self.wants_events(to, !their_events.is_empty())));
+        if self.wants_telephone_events(to, !their_events.is_empty()) {
+            recoding.payloads.extend(events);
+        }
         Some(recoding)
     }
 }
 
 /// Assigns payload types that do not contradict those already `known` on the leg (RFC 3264 §8.3.2). If there are
 /// events at 8 kHz, their usual type is kept for them.
-fn numbered<'a>(wanted: Vec<RtpPayloadFormat<'a>>, known: &[RtpPayloadFormat<'_>]) -> Vec<RtpPayloadFormat<'a>> {
+fn assign_payload_types<'a>(
+    wanted: Vec<RtpPayloadFormat<'a>>,
+    known: &[RtpPayloadFormat<'_>],
+) -> Vec<RtpPayloadFormat<'a>> {
     let mut payloads: Vec<RtpPayloadFormat<'a>> = Vec::with_capacity(wanted.len());
     let usual_events = events_at(8000);
-    let has_usual_events = lists(&wanted, &usual_events);
+    let has_usual_events = lists_format(&wanted, &usual_events);
     for payload in wanted {
         let same = || known.iter().filter(|known| same_format(known, &payload)).map(|known| known.number);
         // A codec that its sender has on that type stays there, so that its packets need no rewriting.

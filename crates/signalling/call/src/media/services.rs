@@ -1,7 +1,7 @@
 //! The media services that a call may use, as configured for its two parties: transcoding, DTMF conversion and
 //! playback.
 
-use crate::context::{NodeContextWithTime, past};
+use crate::context::{NodeContextWithTime, instant_before};
 use crate::effect::{MediaSide, SIDES};
 use crate::id::CallId;
 use crate::media::bridge::{AudioServicesBridge, BridgeMember, RecordingPauses};
@@ -24,20 +24,21 @@ pub(crate) fn codecs_of(party: CallOrigin<'_>) -> AllowedCodecs {
 }
 
 /// The announcements of a party's account.
-fn announcements<'v>(env: &NodeContextWithTime<'v>, party: CallOrigin<'_>) -> Option<&'v Announcements> {
-    env.view.account(party.account()?)?.announcements.as_deref()
+fn announcements_of_party<'v>(context: &NodeContextWithTime<'v>, party: CallOrigin<'_>) -> Option<&'v Announcements> {
+    context.view.account(party.account()?)?.announcements.as_deref()
 }
 
 impl Profile {
     /// The settings of a party. Codec lists do not restrict emergency calls, and nothing is played into them.
-    pub(crate) fn of(env: &NodeContextWithTime<'_>, party: CallOrigin<'_>, is_emergency: bool) -> Self {
-        let (trunk, account) = (party.trunk(), announcements(env, party).filter(|_| !is_emergency));
+    pub(crate) fn of_party(context: &NodeContextWithTime<'_>, party: CallOrigin<'_>, is_emergency: bool) -> Self {
+        let trunk = party.trunk();
+        let account = if is_emergency { None } else { announcements_of_party(context, party) };
         let is_menu =
             trunk.is_some_and(|trunk| trunk.menu().or(trunk.voicemail()).is_some() || trunk.is_queue_or_room());
         let is_echo = trunk.is_some_and(Trunk::is_echo);
         let is_stream =
             is_echo || trunk.is_some_and(|trunk| trunk.stream().is_some() || *trunk.name == *Trunk::BRIDGE_NAME);
-        let codecs = codecs_of(party).filter(|_| !is_emergency).unwrap_or_default();
+        let codecs = if is_emergency { Default::default() } else { codecs_of(party).unwrap_or_default() };
         // The engine hands the call those digits that it would send in INFO.
         let dtmf = party.dtmf().or((is_menu || is_stream).then_some(Dtmf::Info));
         Self {
@@ -56,12 +57,12 @@ impl Profile {
     }
 
     /// The settings of the local party, when it stands in for a callee that has not answered.
-    pub(crate) fn local() -> Self {
+    pub(crate) fn of_local_party() -> Self {
         Self { announcement: Some(String::new()), ..Self::default() }
     }
 
     /// The configured DTMF method.
-    pub(super) fn method(&self) -> Option<Dtmf> {
+    pub(super) fn dtmf_method(&self) -> Option<Dtmf> {
         self.dtmf.as_deref().and_then(Dtmf::of_word)
     }
 
@@ -76,20 +77,21 @@ impl Profile {
     }
 
     /// Whether anything may be played because of this party.
-    fn plays(&self) -> bool {
+    fn may_play_audio(&self) -> bool {
         self.is_menu
             || [&self.announcement, &self.hold, &self.low_balance, &self.ringback].iter().any(|name| name.is_some())
     }
 
     /// The codec of a format, if this node can and may decode and encode it for the party.
-    pub(super) fn convertible(&self, payload: &RtpPayloadFormat<'_>) -> Option<Codec> {
+    pub(super) fn convertible_codec(&self, payload: &RtpPayloadFormat<'_>) -> Option<Codec> {
         let is_enabled = |codec: &Codec| self.licensed.iter().any(|name| name == codec.name());
         // The check for a library loads it, so it comes last.
-        convertible(payload).or_else(|| codec_of(payload).filter(|codec| is_enabled(codec) && codec.is_available()))
+        convertible_codec(payload)
+            .or_else(|| codec_of(payload).filter(|codec| is_enabled(codec) && codec.is_available()))
     }
 
     /// Whether the party's codec list allows a format.
-    pub(super) fn allows(&self, payload: &RtpPayloadFormat<'_>) -> bool {
+    pub(super) fn allows_format(&self, payload: &RtpPayloadFormat<'_>) -> bool {
         let lists = |name: &str| self.codecs.iter().any(|codec| codec.eq_ignore_ascii_case(name));
         self.codecs.is_empty() || if is_event(payload) { !lists(NO_TELEPHONE_EVENT) } else { lists(payload.name) }
     }
@@ -106,7 +108,7 @@ pub(super) fn codec_of(payload: &RtpPayloadFormat<'_>) -> Option<Codec> {
 }
 
 /// The codec of a format, if this node can decode and encode it for any party.
-pub(super) fn convertible(payload: &RtpPayloadFormat<'_>) -> Option<Codec> {
+pub(super) fn convertible_codec(payload: &RtpPayloadFormat<'_>) -> Option<Codec> {
     codec_of(payload).filter(|codec| Codec::STANDARD.contains(codec) && codec.is_available())
 }
 
@@ -130,42 +132,42 @@ pub(crate) struct MediaServices {
 
 impl MediaServices {
     /// The services between the parties of legs A and B, if they configure any. An emergency call ignores the budget.
-    pub(crate) fn between(
-        env: &NodeContextWithTime<'_>,
+    pub(crate) fn between_parties(
+        context: &NodeContextWithTime<'_>,
         parties: [Option<CallOrigin<'_>>; 2],
         is_emergency: bool,
     ) -> Option<Self> {
         let trunks = || parties.iter().flatten().filter_map(|party| party.trunk());
         let has_sounds = |it: &Announcements| it.hold.is_some() || it.low_balance.is_some() || it.ringback.is_some();
-        let plays = |party: &CallOrigin<'_>| announcements(env, *party).is_some_and(has_sounds);
+        let plays = |party: &CallOrigin<'_>| announcements_of_party(context, *party).is_some_and(has_sounds);
         let is_configured = |trunk: &Trunk| trunk.has_media_services() || trunk.is_local_party();
         let converts = |party: &CallOrigin<'_>| party.transcodes() || party.dtmf().is_some();
         (trunks().any(is_configured) || parties.iter().flatten().any(|party| converts(party) || plays(party))).then(
             || {
                 let wants = parties.iter().flatten().any(|party| party.transcodes());
-                let lacks_budget = wants && !is_emergency && env.settings.engine_budget.is_spent();
+                let lacks_budget = wants && !is_emergency && context.settings.engine_budget.is_spent();
                 Self {
                     transcodes: wants && !lacks_budget,
                     lacks_budget,
-                    ..Self::transcoding(env, parties, is_emergency)
+                    ..Self::with_transcoding(context, parties, is_emergency)
                 }
             },
         )
     }
 
-    /// Like [`Self::between`], with transcoding even if neither party asks for it.
-    pub(crate) fn transcoding(
-        env: &NodeContextWithTime<'_>,
+    /// Like [`Self::between_parties`], with transcoding even if neither party asks for it.
+    pub(crate) fn with_transcoding(
+        context: &NodeContextWithTime<'_>,
         parties: [Option<CallOrigin<'_>>; 2],
         is_emergency: bool,
     ) -> Self {
         let profiles =
-            parties.map(|party| party.map(|party| Profile::of(env, party, is_emergency)).unwrap_or_default());
-        Self { transcodes: true, ..Self::of(profiles) }
+            parties.map(|party| party.map(|party| Profile::of_party(context, party, is_emergency)).unwrap_or_default());
+        Self { transcodes: true, ..Self::from_profiles(profiles) }
     }
 
     /// The services of parties with these settings, without transcoding.
-    pub(crate) fn of(profiles: [Profile; 2]) -> Self {
+    pub(crate) fn from_profiles(profiles: [Profile; 2]) -> Self {
         Self { profiles, ..Self::default() }
     }
 
@@ -175,7 +177,7 @@ impl MediaServices {
     }
 
     fn needs_clear_audio(&self) -> bool {
-        self.recodes() || self.bridge.is_shared() || self.profiles.iter().any(Profile::plays)
+        self.negotiates_per_leg() || self.bridge.is_shared() || self.profiles.iter().any(Profile::may_play_audio)
     }
 
     pub(super) fn profile(&self, side: MediaSide) -> &Profile {
@@ -188,30 +190,32 @@ impl MediaServices {
     }
 
     /// Whether the switch plays and takes digits in place of a real party.
-    pub(super) fn interrupts(&self) -> bool {
+    pub(super) fn interrupts_party(&self) -> bool {
         self.profiles.iter().any(|profile| profile.is_interrupted)
     }
 
     /// Whether each leg negotiates its own formats.
-    pub(super) fn recodes(&self) -> bool {
+    pub(super) fn negotiates_per_leg(&self) -> bool {
         self.transcodes || self.converts_digits()
     }
 
     /// Converts the services to their form in a checkpoint.
-    pub(crate) fn stored(&self, now: Instant) -> StoredServices {
-        let (bridge, is_paused) = (&self.bridge, self.bridge.pause().is_some());
-        let member = |BridgeMember { calls, side, account, received, is_listener, .. }: &BridgeMember| StoredMember {
-            call: calls[1].to_string(),
-            is_with_b: *side == MediaSide::B,
-            is_listener: *is_listener,
-            paused: received.0.paused.clone(),
-            is_emergency: received.0.is_emergency,
-            account: account.clone(),
-        };
+    pub(crate) fn to_stored(&self, now: Instant) -> StoredServices {
+        let bridge = &self.bridge;
+        let is_paused = self.bridge.unpaused_recordings().is_some();
+        let member =
+            |BridgeMember { other_call, side, account, received, is_listener, .. }: &BridgeMember| StoredMember {
+                call: other_call.to_string(),
+                is_with_b: *side == MediaSide::B,
+                is_listener: *is_listener,
+                paused: received.report.paused.clone(),
+                is_emergency: received.report.is_emergency,
+                account: account.clone(),
+            };
         StoredServices {
             profiles: self.profiles.to_vec(),
             transcodes: self.transcodes,
-            played_ms: bridge.position(now).map(|played| played.as_millis() as u64),
+            played_ms: bridge.playback_position(now).map(|played| played.as_millis() as u64),
             has_warned: bridge.has_warned,
             recording: bridge.recording.as_deref().map(|it| StoredRecording { is_paused, ..it.clone() }),
             pauses: bridge.pauses.as_ref().map(|pauses| pauses.stored.clone()),
@@ -220,8 +224,8 @@ impl MediaServices {
         }
     }
 
-    /// The reverse of [`Self::stored`], for a checkpoint of the call `id` that is `age` old.
-    pub(crate) fn restored(stored: StoredServices, id: CallId, now: Instant, age: Duration) -> Self {
+    /// The reverse of [`Self::to_stored`], for a checkpoint of the call `id` that is `age` old.
+    pub(crate) fn from_stored(stored: StoredServices, id: CallId, now: Instant, age: Duration) -> Self {
         let member = |StoredMember { call, is_with_b, is_listener, paused, is_emergency, account }| {
             let report = proto::BridgeReport {
                 is_listener,
@@ -231,28 +235,35 @@ impl MediaServices {
                 is_moving: true,
                 ..Default::default()
             };
-            Some(BridgeMember::new([id, CallId::parse(call.as_bytes())?], SIDES[usize::from(is_with_b)], report, now))
+            Some(BridgeMember::new(id, CallId::parse(call.as_bytes())?, SIDES[usize::from(is_with_b)], report, now))
         };
         let bridge = AudioServicesBridge {
-            resumed: stored.played_ms.map(|ms| past(now, Duration::from_millis(ms) + age)),
+            restored_playback_start: stored.played_ms.map(|ms| instant_before(now, Duration::from_millis(ms) + age)),
             has_warned: stored.has_warned,
-            pauses: RecordingPauses::restored(stored.pauses, stored.recording.as_ref().is_some_and(|it| it.is_paused)),
+            pauses: RecordingPauses::from_stored(
+                stored.pauses,
+                stored.recording.as_ref().is_some_and(|it| it.is_paused),
+            ),
             recording: stored.recording.map(|recording| Box::new(recording.with_destinations())),
             members: stored.members.into_iter().filter_map(member).collect(),
             mailboxes: stored.mailboxes.into_iter().map(Into::into).collect(),
             ..AudioServicesBridge::default()
         };
-        Self { transcodes: stored.transcodes, bridge, ..Self::of(stored.profiles.try_into().unwrap_or_default()) }
+        Self {
+            transcodes: stored.transcodes,
+            bridge,
+            ..Self::from_profiles(stored.profiles.try_into().unwrap_or_default())
+        }
     }
 }
 
 /// Replaces a call's services. A call that had any keeps its bridge and at least an empty set, so that its engine is
 /// still switched off.
-pub(super) fn replace(services: &mut Option<Box<MediaServices>>, new: Option<MediaServices>) {
+pub(super) fn replace_services(services: &mut Option<Box<MediaServices>>, new: Option<MediaServices>) {
     *services = match services.take() {
         Some(mut old) => {
             let mut new = new.unwrap_or_default();
-            old.bridge.record(new.bridge.recording.take());
+            old.bridge.add_recording(new.bridge.recording.take());
             Some(Box::new(MediaServices { bridge: old.bridge, ..new }))
         }
         None => new.map(Box::new),
@@ -262,13 +273,14 @@ pub(super) fn replace(services: &mut Option<Box<MediaServices>>, new: Option<Med
 impl Media {
     /// Sets the services for the next attempt.
     pub(crate) fn set_services(&mut self, services: Option<MediaServices>) {
-        replace(&mut self.services, services);
+        replace_services(&mut self.services, services);
     }
 
     /// Returns to an earlier copy of this state. What is playing continues.
-    pub(crate) fn resume(&mut self, mut earlier: Self) {
-        let (mut services, wanted) = (self.services.take(), earlier.services.take());
-        replace(&mut services, wanted.map(|wanted| *wanted));
+    pub(crate) fn return_to_earlier_state(&mut self, mut earlier: Self) {
+        let mut services = self.services.take();
+        let wanted = earlier.services.take();
+        replace_services(&mut services, wanted.map(|wanted| *wanted));
         // The SDP version must advance past that of any ringback (RFC 3264 §8).
         std::mem::swap(&mut earlier.legs[0].local, &mut self.legs[0].local);
         *self = Self { services, ..earlier };
@@ -278,7 +290,8 @@ impl Media {
     /// its party's settings.
     pub(crate) fn change_services(&mut self, side: MediaSide, new: Option<MediaServices>, is_known: [bool; 2]) {
         let Some(services) = &mut self.services else { return self.set_services(new) };
-        let (mut new, stays) = (new.unwrap_or_default(), side.other().index());
+        let mut new = new.unwrap_or_default();
+        let stays = side.other().index();
         new.profiles[stays].sends_info = services.profiles[stays].sends_info;
         // A local party's profile has its current prompt.
         if !is_known[stays] || services.profiles[stays].is_local() {
@@ -290,8 +303,8 @@ impl Media {
     }
 
     /// The services, if each leg negotiates its own formats.
-    pub(super) fn recoding(&self) -> Option<&MediaServices> {
-        self.services.as_deref().filter(|services| services.recodes() && !self.bypasses())
+    pub(super) fn per_leg_services(&self) -> Option<&MediaServices> {
+        self.services.as_deref().filter(|services| services.negotiates_per_leg() && !self.bypasses_relay())
     }
 
     /// Whether the engine may have to read the audio, so that SRTP must terminate on this node.
@@ -305,7 +318,7 @@ impl Media {
     }
 
     /// Whether the attempt could have been transcoded if the engine had CPU time left.
-    pub(crate) fn lacks_budget(&self) -> bool {
+    pub(crate) fn lacks_engine_budget(&self) -> bool {
         self.services.as_ref().is_some_and(|services| services.lacks_budget)
     }
 }

@@ -12,34 +12,42 @@ impl Media {
     /// Adapts the media state after a takeover, and returns the relay ports to allocate, in the address families used
     /// so far. SDP versions skip past those of the call's previous node. An unanswered offer is discarded unless
     /// `waits` is set, which means that it is the callee's offer and its answer is still expected.
-    pub(crate) fn take_over(&mut self, waits: bool, spare: u32) -> RelayPortRequests {
-        self.legs.iter_mut().for_each(|leg| leg.local.take_over(spare));
+    pub(crate) fn take_over(&mut self, waits: bool, sequence_gap: u32) -> RelayPortRequests {
+        self.legs.iter_mut().for_each(|leg| leg.local.take_over(sequence_gap));
         self.offer.take_if(|_| !waits);
-        self.resumes = true;
+        self.resumes_after_takeover = true;
         self.ports.iter().map(|sides| sides.map(|former| RelayPortRequest { peer: former.ip(), held: None })).collect()
     }
 
     /// Raises the version of the next SDP to a side above any that a previous owner may have sent.
-    pub(crate) fn renumber(&mut self, side: MediaSide, spare: u32) {
-        self.legs[side.index()].local.take_over(spare);
+    pub(crate) fn raise_sdp_version(&mut self, side: MediaSide, sequence_gap: u32) {
+        self.legs[side.index()].local.take_over(sequence_gap);
     }
 
     /// Configures the new node's relay from the negotiated session, so that audio flows as soon as a party sends to it.
-    pub(crate) fn move_to(&mut self, out: &mut VecDeque<Effect>, ports: RelayStreamAddresses) {
+    pub(crate) fn configure_new_relay(&mut self, effects: &mut VecDeque<Effect>, ports: RelayStreamAddresses) {
         self.ports = ports;
-        let (offerer, answerer) = (self.offerer, self.offerer.other());
-        if let (Some(offer), Some(answer)) = (self.received(offerer), self.received(answerer)) {
-            self.update_media(out, offerer, (&offer, &answer));
+        let offerer = self.offerer;
+        let answerer = self.offerer.other();
+        if let (Some(offer), Some(answer)) =
+            (self.last_received_description(offerer), self.last_received_description(answerer))
+        {
+            self.update_media(effects, offerer, (&offer, &answer));
         }
     }
 
     /// Repeats the SDP last sent to a side, negotiated or still unanswered, as our own offer. `narrow` restricts it to
     /// the negotiated codecs; otherwise the allowed ones are used. `None` if the other side never sent SDP.
-    pub(crate) fn repeat(&mut self, to: MediaSide, narrow: bool) -> Option<Bytes> {
+    pub(crate) fn repeat_last_sdp_as_offer(&mut self, to: MediaSide, narrow: bool) -> Option<Bytes> {
         let allowed = &self.legs[to.index()].codecs.clone();
-        let session = self.received(to.other()).map(Arc::new).or_else(|| self.waiting(to.other()))?;
-        if let Some(recoded) = self.recoding().and_then(|_| self.history(to).repeat(&session, narrow)) {
-            return self.write_formats(to, &recoded, &recoding::widened(allowed, &recoded), true).ok();
+        let session =
+            self.last_received_description(to.other()).map(Arc::new).or_else(|| self.unanswered_offer(to.other()))?;
+        if let Some(recoded) =
+            self.per_leg_services().and_then(|_| self.last_exchanged_sdp(to).with_last_sent_formats(&session, narrow))
+        {
+            return self
+                .write_offer_with_codecs(to, &recoded, &recoding::allow_recoded_formats(allowed, &recoded), true)
+                .ok();
         }
         let agreed = if narrow { self.agreed_codecs() } else { None };
         let codecs = agreed.or_else(|| allowed.clone());
@@ -65,44 +73,45 @@ impl Media {
         local.last().cloned()
     }
 
-    /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat`] or a session refresh. It
+    /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat_last_sdp_as_offer`] or a session refresh. It
     /// may also answer a pending offer of the other side.
-    pub(crate) fn repeated(
+    pub(crate) fn apply_answer_to_own_offer(
         &mut self,
-        out: &mut VecDeque<Effect>,
+        effects: &mut VecDeque<Effect>,
         from: MediaSide,
         body: &Bytes,
     ) -> Result<(), SdpError> {
-        let Some(offer) = self.received(from.other()) else {
-            return self.answer(out, from, body, true, true).map(drop);
+        let Some(offer) = self.last_received_description(from.other()) else {
+            return self.process_answer(effects, from, body, true, true).map(drop);
         };
         let answer = self.read_answer(from, &offer, body)?;
         self.check_keys(from, &answer)?;
-        self.update_media(out, from.other(), (&offer, &answer));
-        self.set_received(from, &answer, true);
+        self.update_media(effects, from.other(), (&offer, &answer));
+        self.set_received_sdp(from, &answer, true);
         self.offerer = from.other();
         Ok(())
     }
 
     /// The SDP last sent to a party whose media bypasses the relay, unless it is the other party's last.
     pub(crate) fn stored_passed_sdp(&self, side: MediaSide) -> Option<Vec<u8>> {
-        let passed = self.legs[side.index()].passed.as_deref()?;
+        let passed = self.legs[side.index()].last_bypass_sdp.as_deref()?;
         (self.legs[side.other().index()].remote.as_ref() != Some(passed)).then(|| passed.to_vec())
     }
 
     /// A side's unanswered offer.
-    pub(crate) fn waiting(&self, side: MediaSide) -> Option<Arc<SessionDescription>> {
+    pub(crate) fn unanswered_offer(&self, side: MediaSide) -> Option<Arc<SessionDescription>> {
         self.offer.as_ref().filter(|offer| offer.from == side).map(|offer| offer.session.clone())
     }
 
     /// The last negotiated SDP received from a side.
-    pub(crate) fn received(&self, side: MediaSide) -> Option<SessionDescription> {
+    pub(crate) fn last_received_description(&self, side: MediaSide) -> Option<SessionDescription> {
         SessionDescription::from_bytes(self.legs[side.index()].remote.clone()?).ok()
     }
 
     /// The names of the negotiated codecs of all streams, in the order of the last answer.
     fn agreed_codecs(&self) -> AllowedCodecs {
-        let (offer, answer) = (self.received(self.offerer)?, self.received(self.offerer.other())?);
+        let offer = self.last_received_description(self.offerer)?;
+        let answer = self.last_received_description(self.offerer.other())?;
         let mut names: Vec<Arc<str>> = Vec::new();
         for stream in 0..offer.media_count() {
             for common in negotiated(&offer, &answer, stream).iter().flat_map(|agreed| &agreed.payloads) {

@@ -21,9 +21,9 @@ impl Media {
     }
 
     /// Sends the request that the step of `side` needs, once per node. A recording that ends in any way is saved.
-    pub(crate) fn ask_mailbox(
+    pub(crate) fn send_mailbox_request(
         &mut self,
-        out: &mut VecDeque<Effect>,
+        effects: &mut VecDeque<Effect>,
         side: MediaSide,
         wanted: Option<&VoicemailRequest>,
     ) {
@@ -32,14 +32,14 @@ impl Media {
         if session.pending.as_ref() == wanted {
             return;
         }
-        let wanted = wanted.filter(|_| bridge.has_audio);
+        let wanted = if bridge.has_audio { wanted } else { None };
         if let Some(previous) = std::mem::replace(&mut session.pending, wanted.cloned())
             && let VoicemailAction::Record(take) = &previous.action
         {
             let save = VoicemailRequest { action: VoicemailAction::Save(take.id.clone()), ..previous.clone() };
-            out.extend((wanted != Some(&save)).then(|| Effect::Voicemail(Box::new(save))));
+            effects.extend((wanted != Some(&save)).then(|| Effect::Voicemail(Box::new(save))));
         }
-        out.extend(wanted.map(|request| Effect::Voicemail(Box::new(request.clone()))));
+        effects.extend(wanted.map(|request| Effect::Voicemail(Box::new(request.clone()))));
     }
 }
 

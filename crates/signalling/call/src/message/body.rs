@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 /// The content type and body to forward, with the message's SDP replaced by `sdp`. Without `sdp`, only a body that has
 /// no SDP is forwarded.
-pub(crate) fn dress<'a>(message: &'a Message, sdp: Option<&'a [u8]>) -> (&'a str, Cow<'a, [u8]>) {
+pub(crate) fn body_with_sdp<'a>(message: &'a Message, sdp: Option<&'a [u8]>) -> (&'a str, Cow<'a, [u8]>) {
     let kind = message.get(Name::ContentType).unwrap_or("text/plain");
     match sdp {
         None if message.has_sdp() => ("", Cow::Borrowed(b"")),
@@ -29,8 +29,8 @@ fn parts_with_sdp(message: &Message, kind: &str) -> Option<(Multipart, usize)> {
 }
 
 /// Finishes a message with the forwarded body of another.
-pub(crate) fn finish(builder: MessageBuilder, message: &Message, sdp: Option<&Bytes>) -> Bytes {
-    let (kind, body) = dress(message, sdp.map(|sdp| &**sdp));
+pub(crate) fn finish_with_forwarded_body(builder: MessageBuilder, message: &Message, sdp: Option<&Bytes>) -> Bytes {
+    let (kind, body) = body_with_sdp(message, sdp.map(|sdp| &**sdp));
     let bytes = builder.finish_with(kind, &body);
     if !isup::is_present(message) || sdp.is_some() == message.has_sdp() {
         return bytes;

@@ -92,13 +92,13 @@ const CARRIER_HEADER_ALLOWLIST: [&str; 34] = [
 ];
 
 /// Whether the header with this name passes in a call with a carrier.
-pub(crate) fn is_transit(text: &[u8]) -> bool {
+pub(crate) fn passes_to_carriers(text: &[u8]) -> bool {
     CARRIER_HEADER_ALLOWLIST.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(text))
 }
 
 /// Classifies a header. `text` is its name as received.
 #[allow(clippy::wildcard_enum_match_arm, reason = "headers pass unless they are listed")]
-pub(crate) fn treatment(name: Name, text: &[u8]) -> HeaderForwardingRule {
+pub(crate) fn forwarding_rule(name: Name, text: &[u8]) -> HeaderForwardingRule {
     let known = |other: &str| other.as_bytes().eq_ignore_ascii_case(text);
     match name {
         Name::Other => EXTENSION_HEADER_FORWARDING_RULES

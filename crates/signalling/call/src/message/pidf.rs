@@ -31,7 +31,7 @@ impl LocationBody {
 
 /// Whether an INVITE conveys a location, by a URI or in its body. A proxy may have removed the body part that a `cid:`
 /// URI names (RFC 6442).
-pub(crate) fn is_supplied(invite: &Message) -> bool {
+pub(crate) fn conveys_location(invite: &Message) -> bool {
     let body = invite.body();
     let resolves = |value: &str| {
         let uri = value.trim().trim_start_matches('<').split('>').next().unwrap_or_default();
@@ -59,12 +59,12 @@ pub(crate) fn civic_address(location: &Location) -> String {
 
 /// Adds a location to a body, given with its content type. `civic` is from [`civic_address`], and `id` is a random
 /// token.
-pub(crate) fn attach(civic: &str, id: &str, now: Wall, (content_type, body): (&str, &[u8])) -> LocationBody {
+pub(crate) fn attach_location(civic: &str, id: &str, now: Wall, (content_type, body): (&str, &[u8])) -> LocationBody {
     let content_id = format!("{id}@location.invalid");
     let mut parts = BodyPart::new(content_type, [], Bytes::copy_from_slice(body)).split();
     let bracketed = format!("<{content_id}>");
     let headers = [("Content-ID", &*bracketed), ("Content-Disposition", "by-reference;handling=optional")];
-    parts.push(BodyPart::new("application/pidf+xml", headers, document(civic, &content_id, now).into()));
+    parts.push(BodyPart::new("application/pidf+xml", headers, build_pidf_document(civic, &content_id, now).into()));
     let (content_type, body) = join(MULTIPART_MIXED_TYPE, &parts);
     LocationBody { content_type, body, content_id }
 }
@@ -72,7 +72,7 @@ pub(crate) fn attach(civic: &str, id: &str, now: Wall, (content_type, body): (&s
 /// Adds our own `offer` to the body of an INVITE that has a location but no SDP; `None` for any other INVITE. Returns
 /// the content type and the body.
 pub(crate) fn with_offer(invite: &Message, offer: &[u8]) -> Option<(String, Vec<u8>)> {
-    if invite.has_sdp() || !invite.has_body() || !is_supplied(invite) {
+    if invite.has_sdp() || !invite.has_body() || !conveys_location(invite) {
         return None;
     }
     let mut parts = invite.body_parts();
@@ -80,7 +80,7 @@ pub(crate) fn with_offer(invite: &Message, offer: &[u8]) -> Option<(String, Vec<
     Some(join(MULTIPART_MIXED_TYPE, &parts))
 }
 
-fn document(civic: &str, entity: &str, now: Wall) -> String {
+fn build_pidf_document(civic: &str, entity: &str, now: Wall) -> String {
     let time = i64::try_from(now.0).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
     format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\r\n\

@@ -1,16 +1,18 @@
 //! Forwards headers between legs. Enforces privacy and the caller ID policy, and hides each network's hosts from the
 //! other (RFC 3323 §5, RFC 3325 §5). Everything else passes byte for byte.
 
-use super::headers::is_transit;
+use super::headers::passes_to_carriers;
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::caller::Caller;
 use crate::effect::MediaSide;
-use crate::identity::asserted::{UserAddressRewrite, assert_identity, asserted, at_host, host_of, wants_privacy};
+use crate::identity::asserted::{
+    UserAddressRewrite, assert_identity, asserted_identities, host_of, rewrite_with_own_host, wants_privacy,
+};
 use crate::identity::numbers;
 use crate::identity::source::TrunkOrUser;
 use crate::message::body;
-use crate::message::headers::{HeaderForwardingRule, treatment};
+use crate::message::headers::{HeaderForwardingRule, forwarding_rule};
 use crate::record::DecidedHeader;
 use bytes::Bytes;
 use schema::{PeerNumberNotation, Trunk};
@@ -18,7 +20,7 @@ use sip::addr::NameAddr;
 use sip::history::{self, Diversion, is_private};
 use sip::param::{Params, split_outside_quotes};
 use sip::uri::{Scheme, Uri, host_ip};
-use sip::{Flow, Message, MessageBuilder, Method, Name};
+use sip::{Flow, Message, MessageBuilder, Method, Name, status};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
@@ -34,7 +36,7 @@ const ANONYMOUS_FORWARDER_URI: &str = "sip:anonymous@anonymous.invalid";
 
 /// The rules for forwarding one message's headers.
 pub(crate) struct TopologyHiding<'a> {
-    env: NodeContextWithTime<'a>,
+    context: NodeContextWithTime<'a>,
     /// Our host, which replaces the sender's hosts in forwarded headers.
     host: Cow<'a, str>,
     /// The number notations of the sender and the receiver.
@@ -42,11 +44,11 @@ pub(crate) struct TopologyHiding<'a> {
     /// The party whose asserted identities are checked; `None` if there are none or the party is unknown.
     sender: Option<TrunkOrUser>,
     /// The sender requests privacy.
-    hidden: bool,
+    requests_privacy: bool,
     /// The receiver honours Privacy, so it may get withheld numbers.
-    trusted: bool,
+    is_receiver_trusted: bool,
     /// The trailing digits of withheld numbers, which must not appear in any forwarded header.
-    secrets: SmallVec<[String; 2]>,
+    withheld_digits: SmallVec<[String; 2]>,
     /// The presented caller ID is the one covered by the caller's Identity signature.
     is_signed: bool,
     /// The message is from the caller of an emergency call. Its URIs for additional caller data (RFC 7852) are then
@@ -67,33 +69,35 @@ pub(crate) struct TopologyHiding<'a> {
 impl<'a> TopologyHiding<'a> {
     /// The rules for forwarding the caller's INVITE to a callee. The caller's identity is written separately.
     pub(crate) fn of_setup(
-        env: &NodeContextWithTime<'a>,
+        context: &NodeContextWithTime<'a>,
         caller: &Caller,
         invite: &Message,
         host: &str,
         callee: &TrunkOrUser,
     ) -> Self {
-        let notations = [&caller.source, callee].map(|party| numbers::notation(env, party));
-        let trusted = is_trusted(callee);
+        let notations = [&caller.source, callee].map(|party| numbers::notation_of_party(context, party));
+        let is_receiver_trusted = is_trusted(callee);
         let from = invite.from().and_then(|from| from.parsed_uri()?.number());
         let claimed = crate::identity::asserted::asserted_number(invite, &notations[0])
             .or_else(|| from.clone())
             .unwrap_or_default();
-        let is_signed = invite.has(Name::Identity) && keeps_signature(env, caller, invite, callee);
-        let hidden = caller.hidden;
-        let secrets = [Some(claimed), from].into_iter().flatten().filter(|_| hidden && !trusted);
+        let is_signed = invite.has(Name::Identity) && keeps_signature(context, caller, invite, callee);
+        let requests_privacy = caller.requests_privacy;
+        let secrets = if requests_privacy && !is_receiver_trusted { [Some(claimed), from] } else { [None, None] };
+        let secrets = secrets.into_iter().flatten();
         TopologyHiding {
-            env: *env,
+            context: *context,
             host: Cow::Owned(host.to_owned()),
             notations,
             sender: Some(caller.source.clone()),
-            hidden,
-            trusted,
-            secrets: secrets.filter_map(|number| identifying_digits(&number)).collect(),
+            requests_privacy,
+            is_receiver_trusted,
+            withheld_digits: secrets.filter_map(|number| identifying_digits(&number)).collect(),
             is_signed,
-            is_emergency: caller.emergency,
-            allowed: (!caller.emergency && [&caller.source, callee].iter().any(|it| env.view.is_carrier(it.origin())))
-                .then(|| [&caller.source, callee].map(|party| pass_headers(env, Some(party)))),
+            is_emergency: caller.is_emergency,
+            allowed: (!caller.is_emergency
+                && [&caller.source, callee].iter().any(|it| context.view.is_carrier(it.to_routing_origin())))
+            .then(|| [&caller.source, callee].map(|party| pass_headers(context, Some(party)))),
             converts_history: callee.trunk().is_some_and(|trunk| !trunk.forwarding_headers.is_empty())
                 && invite.method() == Method::Invite,
             refer_to: None,
@@ -103,7 +107,7 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// The rules for forwarding any other message to the party on side `to`.
-    pub(crate) fn new(core: &CommonState, env: &NodeContextWithTime<'a>, message: &Message, to: MediaSide) -> Self {
+    pub(crate) fn new(core: &CommonState, context: &NodeContextWithTime<'a>, message: &Message, to: MediaSide) -> Self {
         let claims = [
             Name::PAssertedIdentity,
             Name::PPreferredIdentity,
@@ -112,34 +116,39 @@ impl<'a> TopologyHiding<'a> {
             Name::HistoryInfo,
             Name::ReferredBy,
         ];
-        let caller = core.caller.as_deref().filter(|_| is_caller(core, to.other()));
-        let hidden = caller.is_some_and(|caller| caller.hidden) || wants_privacy(message);
-        let receiver = party(core, to);
-        let trusted = receiver.as_ref().is_some_and(is_trusted);
-        let secret = caller.filter(|_| hidden && !trusted).and_then(|caller| identifying_digits(&caller.caller_in));
-        let sender = if claims.iter().any(|name| message.has(*name)) { party(core, to.other()) } else { None };
-        let notation = |party: &Option<TrunkOrUser>| {
-            party.as_ref().filter(|_| sender.is_some()).map(|party| numbers::notation(env, party)).unwrap_or_default()
+        let caller = if is_caller(core, to.other()) { core.caller.as_deref() } else { None };
+        let requests_privacy = caller.is_some_and(|caller| caller.requests_privacy) || wants_privacy(message);
+        let receiver = party_on_side(core, to);
+        let is_receiver_trusted = receiver.as_ref().is_some_and(is_trusted);
+        let secret = if requests_privacy && !is_receiver_trusted {
+            caller.and_then(|caller| identifying_digits(&caller.caller_in))
+        } else {
+            None
+        };
+        let sender = if claims.iter().any(|name| message.has(*name)) { party_on_side(core, to.other()) } else { None };
+        let notation = |party: &Option<TrunkOrUser>| match party {
+            Some(party) if sender.is_some() => numbers::notation_of_party(context, party),
+            _ => Default::default(),
         };
         let notations = [&sender, &receiver].map(notation);
-        let flow = core.paths.first().map(|path| path.leg(to).flow).or(core.caller.as_ref().map(|caller| caller.flow));
+        let flow =
+            core.leg_pairs.first().map(|path| path.leg(to).flow).or(core.caller.as_ref().map(|caller| caller.flow));
         TopologyHiding {
-            env: *env,
+            context: *context,
             host: flow.map_or(Cow::Borrowed(""), |flow| {
-                home(env, &flow, receiver.as_ref().and_then(TrunkOrUser::trunk).map(|trunk| &**trunk))
+                own_host_name(context, &flow, receiver.as_ref().and_then(TrunkOrUser::trunk).map(|trunk| &**trunk))
             }),
             notations,
             sender,
-            hidden,
-            trusted,
-            secrets: secret.into_iter().collect(),
-            is_signed: trusted || !hidden,
-            is_emergency: caller.is_some_and(|caller| caller.emergency),
+            requests_privacy,
+            is_receiver_trusted,
+            withheld_digits: secret.into_iter().collect(),
+            is_signed: is_receiver_trusted || !requests_privacy,
+            is_emergency: caller.is_some_and(|caller| caller.is_emergency),
             converts_history: false,
-            allowed: core
-                .media
-                .hides_peers
-                .then(|| [receiver, party(core, to.other())].map(|party| pass_headers(env, party.as_ref()))),
+            allowed: core.media.hides_peers.then(|| {
+                [receiver, party_on_side(core, to.other())].map(|party| pass_headers(context, party.as_ref()))
+            }),
             refer_to: None,
             omitted: &[],
             decided: &[],
@@ -152,12 +161,12 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// Leaves out the headers with these names.
-    pub(crate) fn without(self, omitted: &'static [&'static str]) -> Self {
+    pub(crate) fn without_headers(self, omitted: &'static [&'static str]) -> Self {
         Self { omitted, ..self }
     }
 
     /// Writes these headers in place of those of the same names.
-    pub(crate) fn with_decided(self, decided: &'a [DecidedHeader]) -> Self {
+    pub(crate) fn with_decided_headers(self, decided: &'a [DecidedHeader]) -> Self {
         Self { decided, ..self }
     }
 
@@ -167,29 +176,33 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// Copies the forwardable headers, except the sender's identity.
-    pub(crate) fn copy(&self, builder: &mut MessageBuilder, message: &Message) {
+    pub(crate) fn copy_headers(&self, builder: &mut MessageBuilder, message: &Message) {
         for header in self.decided {
             header.value.iter().for_each(|value| builder.add_as(&header.name, value));
         }
         for field in message.fields() {
-            let (name, value) = (message.field_name(field), message.field_value(field));
+            let name = message.field_name(field);
+            let value = message.field_value(field);
             if self.is_omitted(name) {
                 continue;
             }
-            if self.withholds(message, field.name, name) {
+            if self.withholds_header(message, field.name, name) {
                 // Its text may name the sender.
-                message
-                    .q850()
-                    .filter(|_| field.name == Name::Reason && value.starts_with(b"Q.850"))
-                    .into_iter()
-                    .for_each(|cause| builder.add(Name::Reason, format_args!("Q.850;cause={cause}")));
+                if field.name == Name::Reason
+                    && value.starts_with(b"Q.850")
+                    && let Some(cause) = message.q850()
+                {
+                    builder.add(Name::Reason, format_args!("Q.850;cause={cause}"));
+                }
                 continue;
             }
-            if let Some(target) = self.refer_to.as_ref().filter(|_| field.name == Name::ReferTo) {
+            if let Some(target) = self.refer_to.as_ref()
+                && field.name == Name::ReferTo
+            {
                 builder.add(Name::ReferTo, target);
                 continue;
             }
-            let passes = match treatment(field.name, name) {
+            let passes = match forwarding_rule(field.name, name) {
                 // One carrier is overloaded, not this switch. A peer that got Retry-After from us would stop sending
                 // all calls (RFC 3261 §16.7, step 6).
                 HeaderForwardingRule::Passes
@@ -199,12 +212,12 @@ impl<'a> TopologyHiding<'a> {
                 }
                 // It refers to a body part or a location server by a name that often contains the caller's host.
                 HeaderForwardingRule::Passes if self.is_emergency && name.eq_ignore_ascii_case(b"Geolocation") => true,
-                HeaderForwardingRule::Passes => !self.reveals(value),
-                HeaderForwardingRule::Personal => !self.hidden,
+                HeaderForwardingRule::Passes => !self.reveals_withheld_number(value),
+                HeaderForwardingRule::Personal => !self.requests_privacy,
                 HeaderForwardingRule::Signature => self.is_signed,
                 HeaderForwardingRule::Ours | HeaderForwardingRule::Identity => false,
                 HeaderForwardingRule::HostedUri if self.is_emergency => true,
-                HeaderForwardingRule::People | HeaderForwardingRule::HostedUri if self.hidden => false,
+                HeaderForwardingRule::People | HeaderForwardingRule::HostedUri if self.requests_privacy => false,
                 HeaderForwardingRule::Forwarders if self.converts_history => false,
                 HeaderForwardingRule::Forwarders if field.name == Name::HistoryInfo => {
                     self.rewrite_history(builder, message, value);
@@ -214,7 +227,7 @@ impl<'a> TopologyHiding<'a> {
                 | HeaderForwardingRule::People
                 | HeaderForwardingRule::HostedUri
                 | HeaderForwardingRule::Ringing) => {
-                    self.rewrite(builder, name, value, rewritten);
+                    self.rewrite_header(builder, name, value, rewritten);
                     false
                 }
             };
@@ -225,24 +238,24 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// Copies the forwardable headers, and the sender's identity as far as the receiver may see it.
-    pub(crate) fn copy_all(&self, builder: &mut MessageBuilder, message: &Message) {
-        self.copy(builder, message);
-        if self.hidden && !self.trusted {
+    pub(crate) fn copy_headers_with_identity(&self, builder: &mut MessageBuilder, message: &Message) {
+        self.copy_headers(builder, message);
+        if self.requests_privacy && !self.is_receiver_trusted {
             return;
         }
         if let Some(sender) = &self.sender {
-            for identity in asserted(message) {
+            for identity in asserted_identities(message) {
                 let number = identity.parsed_uri().and_then(|uri| uri.number()).unwrap_or_default();
-                let Some(claimed) = numbers::claimed(&self.env, sender, &number) else { continue };
+                let Some(claimed) = numbers::permitted_identity(&self.context, sender, &number) else { continue };
                 let display = if claimed.shows(&identity.display_text()) { identity.display } else { "" };
                 let identity = NameAddr { display, params: Params::default(), ..identity };
-                if let Some(value) = at_host(&identity, &self.address_rewrite()) {
+                if let Some(value) = rewrite_with_own_host(&identity, &self.address_rewrite()) {
                     let part = if message.is_request() { "calling" } else { "called" };
-                    assert_identity(builder, &self.notations[1], &value, part, self.hidden);
+                    assert_identity(builder, &self.notations[1], &value, part, self.requests_privacy);
                 }
             }
         }
-        if self.hidden {
+        if self.requests_privacy {
             builder.add(Name::Privacy, "id");
         }
     }
@@ -255,49 +268,56 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// A forwarding as the receiver may see it, with a SIP URI; `None` if the sender may not claim its number.
-    pub(crate) fn diversion(&self, diversion: Diversion) -> Option<Diversion> {
-        if (diversion.is_private && !self.trusted) || self.reveals(diversion.address.as_bytes()) {
+    pub(crate) fn visible_diversion(&self, diversion: Diversion) -> Option<Diversion> {
+        if (diversion.is_private && !self.is_receiver_trusted)
+            || self.reveals_withheld_number(diversion.address.as_bytes())
+        {
             return Some(Diversion { address: format!("<{ANONYMOUS_FORWARDER_URI}>"), is_private: true, ..diversion });
         }
         let of_tel = diversion.address.strip_prefix("<tel:");
         let of_tel = of_tel.map(|number| format!("<sip:{}@{}>", number.trim_end_matches('>'), self.host));
-        let address =
-            self.person(of_tel.as_ref().unwrap_or(&diversion.address), HeaderForwardingRule::Forwarders, false)?;
+        let address = self.rewrite_address(
+            of_tel.as_ref().unwrap_or(&diversion.address),
+            HeaderForwardingRule::Forwarders,
+            false,
+        )?;
         Some(Diversion { address, ..diversion })
     }
 
     /// Whether the allow-list of a call with a carrier stops a header. A blocked caller must learn where to object
     /// (ATIS-1000099, RFC 8688).
-    fn withholds(&self, message: &Message, name: Name, text: &[u8]) -> bool {
+    fn withholds_header(&self, message: &Message, name: Name, text: &[u8]) -> bool {
         let Some(allowed) = self.allowed else { return false };
         let is_redress = match message.code() {
-            Some(603) => {
+            Some(status::DECLINE) => {
                 name == Name::Reason
                     && message.reason_phrase().eq_ignore_ascii_case(crate::capabilities::NETWORK_BLOCKED_PHRASE)
             }
-            Some(608) => text.eq_ignore_ascii_case(b"Call-Info"),
+            Some(status::REJECTED) => text.eq_ignore_ascii_case(b"Call-Info"),
             _ => false,
         };
-        treatment(name, text) != HeaderForwardingRule::Ours
+        forwarding_rule(name, text) != HeaderForwardingRule::Ours
             && !is_redress
-            && !is_transit(text)
+            && !passes_to_carriers(text)
             && !allowed.into_iter().flatten().any(|it| it.as_bytes().eq_ignore_ascii_case(text))
     }
 
     /// Whether a header value would reveal a withheld number.
-    fn reveals(&self, value: &[u8]) -> bool {
-        self.secrets.iter().any(|secret| value.windows(secret.len()).any(|part| part == secret.as_bytes()))
+    fn reveals_withheld_number(&self, value: &[u8]) -> bool {
+        self.withheld_digits.iter().any(|secret| value.windows(secret.len()).any(|part| part == secret.as_bytes()))
     }
 
     /// Writes a header's values with their hosts replaced. Unparsable values are dropped, because they might contain a
     /// host.
-    fn rewrite(&self, builder: &mut MessageBuilder, name: &[u8], value: &[u8], how: HeaderForwardingRule) {
+    fn rewrite_header(&self, builder: &mut MessageBuilder, name: &[u8], value: &[u8], how: HeaderForwardingRule) {
         let (Ok(name), Ok(value)) = (std::str::from_utf8(name), std::str::from_utf8(value)) else { return };
-        let values = split_outside_quotes(value, b',').map(str::trim).filter(|value| !self.reveals(value.as_bytes()));
+        let values = split_outside_quotes(value, b',')
+            .map(str::trim)
+            .filter(|value| !self.reveals_withheld_number(value.as_bytes()));
         let values = values.filter_map(|value| {
             match matches!(how, HeaderForwardingRule::HostedUri | HeaderForwardingRule::Ringing) {
-                true => place(value, &self.address_rewrite(), how == HeaderForwardingRule::Ringing),
-                false => self.person(value, how, false),
+                true => rewrite_resource_uri(value, &self.address_rewrite(), how == HeaderForwardingRule::Ringing),
+                false => self.rewrite_address(value, how, false),
             }
         });
         let values: Vec<String> = values.collect();
@@ -311,7 +331,7 @@ impl<'a> TopologyHiding<'a> {
     /// written.
     fn rewrite_history(&self, builder: &mut MessageBuilder, message: &Message, line: &[u8]) {
         let is_withheld = history::hides_history(message);
-        let permitted = |entry: &str| self.person(entry, HeaderForwardingRule::Forwarders, is_withheld);
+        let permitted = |entry: &str| self.rewrite_address(entry, HeaderForwardingRule::Forwarders, is_withheld);
         let Ok(line) = std::str::from_utf8(line) else { return };
         let mut examined = message.values(Name::HistoryInfo).take(MAX_HISTORY_ENTRIES_EXAMINED);
         if !examined.any(|entry| permitted(entry).is_some()) {
@@ -320,15 +340,15 @@ impl<'a> TopologyHiding<'a> {
         let mut entries = Vec::new();
         for entry in split_outside_quotes(line, b',').map(str::trim) {
             let Some(address) = NameAddr::parse(entry) else { continue };
-            let shown = if self.reveals(entry.as_bytes()) {
+            let shown = if self.reveals_withheld_number(entry.as_bytes()) {
                 None
-            } else if self.is_target(message, &address) {
-                self.forwarder(&address, is_withheld)
+            } else if self.is_called_number_entry(message, &address) {
+                self.visible_forwarder(&address, is_withheld)
             } else {
                 permitted(entry)
             };
             let written = shown.or_else(|| anonymous_forwarder(&address));
-            entries.extend(written.filter(|written| !self.reveals(written.as_bytes())));
+            entries.extend(written.filter(|written| !self.reveals_withheld_number(written.as_bytes())));
         }
         if !entries.is_empty() {
             builder.add(Name::HistoryInfo, entries.join(", "));
@@ -336,11 +356,11 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// Whether a History-Info entry has the number that the request calls, which is no claim of an identity.
-    fn is_target(&self, request: &Message, entry: &NameAddr<'_>) -> bool {
+    fn is_called_number_entry(&self, request: &Message, entry: &NameAddr<'_>) -> bool {
         let Some(sender) = &self.sender else { return false };
         let normalised = |uri: Uri<'_>| {
-            let dialled = numbers::target(self.env.view, sender.origin(), &uri)?;
-            numbers::called(&self.env, sender, &dialled).ok()
+            let dialled = numbers::target_of_uri(self.context.view, sender.to_routing_origin(), &uri)?;
+            numbers::normalise_called_number(&self.context, sender, &dialled).ok()
         };
         let called = Uri::parse(request.uri()).and_then(normalised);
         called.is_some() && entry.parsed_uri().and_then(normalised) == called
@@ -350,16 +370,16 @@ impl<'a> TopologyHiding<'a> {
         UserAddressRewrite { host: &self.host, from: self.notations[0], to: self.notations[1] }
     }
 
-    fn person(&self, value: &str, how: HeaderForwardingRule, is_withheld: bool) -> Option<String> {
+    fn rewrite_address(&self, value: &str, how: HeaderForwardingRule, is_withheld: bool) -> Option<String> {
         let address = NameAddr::parse(value)?;
         if how != HeaderForwardingRule::Forwarders {
-            return at_host(&address, &self.address_rewrite());
+            return rewrite_with_own_host(&address, &self.address_rewrite());
         }
         if !self.must_be_anonymous(&address, is_withheld) {
             let number = address.parsed_uri()?.number().unwrap_or_default();
-            numbers::claimed(&self.env, self.sender.as_ref()?, &number)?;
+            numbers::permitted_identity(&self.context, self.sender.as_ref()?, &number)?;
         }
-        self.forwarder(&address, is_withheld)
+        self.visible_forwarder(&address, is_withheld)
     }
 
     /// Whether the receiver must not see a forwarding party. `is_withheld` makes every such party private.
@@ -367,18 +387,21 @@ impl<'a> TopologyHiding<'a> {
         let is_marked = is_private(address);
         // The Privacy header is not forwarded, so each entry must carry the request, which a `tel:` URI cannot.
         let is_tel = address.parsed_uri().is_some_and(|uri| uri.scheme == Scheme::Tel);
-        (!self.trusted && (is_withheld || is_marked)) || (is_withheld && !is_marked && is_tel)
+        (!self.is_receiver_trusted && (is_withheld || is_marked)) || (is_withheld && !is_marked && is_tel)
     }
 
     /// A Diversion or History-Info entry as the receiver may see it.
-    fn forwarder(&self, address: &NameAddr<'_>, is_withheld: bool) -> Option<String> {
+    fn visible_forwarder(&self, address: &NameAddr<'_>, is_withheld: bool) -> Option<String> {
         if self.must_be_anonymous(address, is_withheld) {
             return anonymous_forwarder(address);
         }
         let needs_mark = is_withheld && !is_private(address);
         let separator = if address.parsed_uri()?.headers.is_empty() { "?" } else { "&" };
         let marked = needs_mark.then(|| [address.uri, separator, "Privacy=history"].concat());
-        at_host(&NameAddr { uri: marked.as_deref().unwrap_or(address.uri), ..*address }, &self.address_rewrite())
+        rewrite_with_own_host(
+            &NameAddr { uri: marked.as_deref().unwrap_or(address.uri), ..*address },
+            &self.address_rewrite(),
+        )
     }
 }
 
@@ -390,13 +413,13 @@ fn anonymous_forwarder(address: &NameAddr<'_>) -> Option<String> {
 
 /// Removes the sender's host from a resource or ring tone URI. Phones recognise some ring tones by the path, so it is
 /// kept. A URI with a placeholder or loopback host is kept whole.
-fn place(value: &str, to: &UserAddressRewrite<'_>, rings: bool) -> Option<String> {
+fn rewrite_resource_uri(value: &str, to: &UserAddressRewrite<'_>, rings: bool) -> Option<String> {
     let (before, uri, after) = match value.split_once('<') {
         Some((before, rest)) => rest.split_once('>').map(|(uri, after)| (before, uri, after))?,
         None => ("", value.split(';').next().unwrap_or(value), value.find(';').map_or("", |at| &value[at..])),
     };
     if Uri::parse(uri).is_some_and(|uri| matches!(uri.scheme, Scheme::Sip | Scheme::Sips)) {
-        return at_host(&NameAddr::parse(value)?, to);
+        return rewrite_with_own_host(&NameAddr::parse(value)?, to);
     }
     let Some((scheme, rest)) = uri.split_once("://") else { return Some(value.to_owned()) };
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -420,16 +443,21 @@ fn identifying_digits(number: &str) -> Option<String> {
 
 /// Whether the party on `side` is the call's original caller, rather than a callee or a party connected by a transfer.
 fn is_caller(core: &CommonState, side: MediaSide) -> bool {
-    core.paths.first().map_or(side == MediaSide::A, |path| path.leg(side).attempt == 0)
+    core.leg_pairs.first().map_or(side == MediaSide::A, |path| path.leg(side).attempt == 0)
 }
 
-fn pass_headers<'a>(env: &NodeContextWithTime<'a>, party: Option<&TrunkOrUser>) -> &'a [schema::Name] {
-    party.and_then(|party| env.view.account(party.origin().account()?)).map_or(&[], |account| &account.pass_headers)
+fn pass_headers<'a>(context: &NodeContextWithTime<'a>, party: Option<&TrunkOrUser>) -> &'a [schema::Name] {
+    party
+        .and_then(|party| context.view.account(party.to_routing_origin().account()?))
+        .map_or(&[], |account| &account.pass_headers)
 }
 
-fn party(core: &CommonState, side: MediaSide) -> Option<TrunkOrUser> {
-    core.party(side)
-        .or_else(|| core.caller.as_ref().filter(|_| side == MediaSide::A).map(|caller| caller.source.clone()))
+fn party_on_side(core: &CommonState, side: MediaSide) -> Option<TrunkOrUser> {
+    let party = core.party_on_side(side);
+    if party.is_none() && side == MediaSide::A {
+        return core.caller.as_ref().map(|caller| caller.source.clone());
+    }
+    party
 }
 
 /// Whether a party is in our trust domain and may therefore receive withheld numbers. RFC 3325 §2.3 uses one trust
@@ -441,16 +469,16 @@ pub(crate) fn is_trusted(party: &TrunkOrUser) -> bool {
 
 /// Whether the caller's Identity headers go to `callee`: the number that they sign is presented, and not withheld from
 /// it.
-fn keeps_signature(env: &NodeContextWithTime<'_>, caller: &Caller, invite: &Message, callee: &TrunkOrUser) -> bool {
-    let signed = numbers::originator(env, &caller.source, invite);
+fn keeps_signature(context: &NodeContextWithTime<'_>, caller: &Caller, invite: &Message, callee: &TrunkOrUser) -> bool {
+    let signed = numbers::signed_caller_number(context, &caller.source, invite);
     let is_presented = signed.is_some() && (signed == caller.identity.asserted || signed == caller.identity.from);
-    is_presented && (is_trusted(callee) || !caller.hidden)
+    is_presented && (is_trusted(callee) || !caller.requests_privacy)
 }
 
 /// The host name that we put in From and similar headers sent to a party. It is the `domain` configured for the party's
 /// trunk or account, else the domain of our registration with it, else our advertised host.
-pub(crate) fn home<'a>(env: &NodeContextWithTime<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'a, str> {
-    let of_account = || trunk.and_then(|trunk| env.view.account(trunk.account.as_ref()?)?.numbering.as_deref());
+pub(crate) fn own_host_name<'a>(context: &NodeContextWithTime<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'a, str> {
+    let of_account = || trunk.and_then(|trunk| context.view.account(trunk.account.as_ref()?)?.numbering.as_deref());
     let own = trunk.and_then(|trunk| trunk.numbering.as_deref());
     if let Some(domain) = own.and_then(|own| own.domain.as_ref()).or_else(|| of_account()?.domain.as_ref()) {
         return Cow::Owned(host_of(domain).to_owned());
@@ -458,9 +486,9 @@ pub(crate) fn home<'a>(env: &NodeContextWithTime<'a>, flow: &Flow, trunk: Option
     if let Some(register) = trunk.and_then(|trunk| trunk.egress.as_ref()?.register.as_ref()) {
         return Cow::Owned(host_of(register.domain()).to_owned());
     }
-    match env.locals.advertised(flow) {
-        Cow::Borrowed(here) => Cow::Borrowed(host_of(here)),
-        Cow::Owned(here) => Cow::Owned(host_of(&here).to_owned()),
+    match context.locals.advertised_address(flow) {
+        Cow::Borrowed(own_address) => Cow::Borrowed(host_of(own_address)),
+        Cow::Owned(own_address) => Cow::Owned(host_of(&own_address).to_owned()),
     }
 }
 
@@ -469,18 +497,18 @@ impl CommonState {
     /// one.
     pub(crate) fn finish_response(
         &self,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         mut reply: MessageBuilder,
         to: MediaSide,
         passed: Option<&Message>,
         sdp: Option<Bytes>,
     ) -> Bytes {
         let Some(passed) = passed else { return reply.finish_with("application/sdp", &sdp.unwrap_or_default()) };
-        TopologyHiding::new(self, env, passed, to).copy_all(&mut reply, passed);
-        if passed.code() == Some(420) {
+        TopologyHiding::new(self, context, passed, to).copy_headers_with_identity(&mut reply, passed);
+        if passed.code() == Some(status::BAD_EXTENSION) {
             // The extensions that we required came from this party (RFC 3261 §21.4.15).
             reply.copy_ref(passed, &[Name::Unsupported]);
         }
-        body::finish(reply, passed, sdp.as_ref())
+        body::finish_with_forwarded_body(reply, passed, sdp.as_ref())
     }
 }

@@ -11,6 +11,7 @@ use crate::record::{CallDirection, CdrOperation, CdrRow, EndedBy};
 use crate::records::audio_presence::AudioPresenceWatch;
 use crate::records::charging::{self, CdrCalleeFields, EndCause};
 use primitives::clock::{Instant, Now};
+use sip::{q850, status};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,13 +23,13 @@ pub(crate) struct ConnectedCall {
     /// The side of the call that `callee` describes.
     pub(crate) side: MediaSide,
     /// The CDR row of the other leg, if we called that leg too, as after a transfer.
-    pub(crate) other: Option<Box<CdrCalleeFields>>,
+    pub(crate) other_leg_row: Option<Box<CdrCalleeFields>>,
     /// When the call reaches its maximum duration.
     pub(crate) until: Instant,
     /// When the call was first answered.
     pub(crate) answered: Instant,
     /// The side that hung up during a transfer, and when.
-    pub(crate) left: Option<(MediaSide, Now)>,
+    pub(crate) departed_party: Option<(MediaSide, Now)>,
     pub(crate) early_end: Option<Box<BilledTimeReductions>>,
 }
 
@@ -73,89 +74,107 @@ impl ConnectedCall {
     }
 
     pub(crate) const fn new(callee: CdrCalleeFields, answered: Instant, until: Instant) -> Self {
-        Self { callee, side: MediaSide::B, other: None, until, answered, left: None, early_end: None }
+        Self { callee, side: MediaSide::B, other_leg_row: None, until, answered, departed_party: None, early_end: None }
     }
 
     /// The CDR row of a side's leg, if we sent that leg's INVITE.
-    pub(crate) fn callee_of(&self, side: MediaSide) -> Option<&CdrCalleeFields> {
-        if side == self.side { Some(&self.callee) } else { self.other.as_deref() }
+    pub(crate) fn cdr_fields_of_leg(&self, side: MediaSide) -> Option<&CdrCalleeFields> {
+        if side == self.side { Some(&self.callee) } else { self.other_leg_row.as_deref() }
     }
 
     /// Whether the party on `side` stands for the other calls of a bridge.
-    pub(crate) fn is_bridge(&self, side: MediaSide) -> bool {
-        self.callee_of(side).is_some_and(|row| *row.trunk == *schema::Trunk::BRIDGE_NAME)
+    pub(crate) fn is_side_a_bridge(&self, side: MediaSide) -> bool {
+        self.cdr_fields_of_leg(side).is_some_and(|row| *row.trunk == *schema::Trunk::BRIDGE_NAME)
     }
 
     /// The account of the party on `side`; empty if it has none. After a takeover, only the CDR row has a local
     /// party's.
-    pub(crate) fn account_at(&self, core: &CommonState, side: MediaSide) -> Arc<str> {
+    pub(crate) fn account_on_side(&self, core: &CommonState, side: MediaSide) -> Arc<str> {
         // A bridge gives no rights of its own.
-        let side = if self.is_bridge(side) { side.other() } else { side };
-        let local = self.callee_of(side).filter(|_| core.leg(side).is_some_and(Leg::is_local));
-        local.map(|row| row.account.clone()).or_else(|| Some(core.party(side)?.account())).unwrap_or_default()
+        let side = if self.is_side_a_bridge(side) { side.other() } else { side };
+        let local = if core.leg(side).is_some_and(Leg::is_local) { self.cdr_fields_of_leg(side) } else { None };
+        local
+            .map(|row| row.account.clone())
+            .or_else(|| Some(core.party_on_side(side)?.account_name()))
+            .unwrap_or_default()
     }
 
     /// Whether `account` has a party in the conversation now. The program that has placed a call by API counts as one.
-    pub(crate) fn has_party_of(&self, core: &CommonState, account: &str) -> bool {
-        let is_on = |side| match core.leg(side).filter(|leg| !leg.gone) {
-            Some(leg) if core.is_linked(side) => PartyIdentity::of_link(leg).is_some_and(|party| party.is_of(account)),
-            leg => leg.is_some() && *self.account_at(core, side) == *account,
+    pub(crate) fn has_party_of_account(&self, core: &CommonState, account: &str) -> bool {
+        let is_on = |side| match core.leg(side).filter(|leg| !leg.has_hung_up) {
+            Some(leg) if core.is_linked(side) => {
+                PartyIdentity::of_linked_call(leg).is_some_and(|party| party.belongs_to_account(account))
+            }
+            leg => leg.is_some() && *self.account_on_side(core, side) == *account,
         };
         is_on(MediaSide::A)
             || is_on(MediaSide::B)
-            || core.media.members().iter().any(|member| member.account == account)
+            || core.media.bridge_members().iter().any(|member| member.account == account)
             || core
                 .caller
                 .as_ref()
-                .is_some_and(|it| it.flow == ANNOUNCEMENT_PSEUDO_FLOW && *it.source.account() == *account)
+                .is_some_and(|it| it.flow == ANNOUNCEMENT_PSEUDO_FLOW && *it.source.account_name() == *account)
     }
 
     /// Stops the recordings of the accounts that a transfer has taken out of the conversation.
-    pub(crate) fn stop_departed_recordings(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+    pub(crate) fn stop_departed_recordings(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
         let sides = crate::effect::SIDES;
         let links = || sides.into_iter().filter(|side| core.is_linked(*side)).filter_map(|side| core.leg(side));
-        let is_transferred = self.callees().any(|row| row.payer.is_some()) || links().next().is_some();
-        if !is_transferred || self.left.is_some() || !links().all(PartyIdentity::is_described) {
+        let is_transferred = self.called_leg_rows().any(|row| row.payer.is_some()) || links().next().is_some();
+        if !is_transferred || self.departed_party.is_some() || !links().all(PartyIdentity::is_described_by_linked_call)
+        {
             return;
         }
-        let parties = sides.map(|side| PartyIdentity::on(core, env, side));
+        let parties = sides.map(|side| PartyIdentity::of_side(core, context, side));
         for account in core.media.recording_state().into_iter().flat_map(|state| state.accounts) {
-            if !self.has_party_of(core, &account) && !parties.iter().any(|party| party.is_outside_line_of(&account)) {
-                core.media.note_departure(&mut core.out, &account);
+            if !self.has_party_of_account(core, &account)
+                && !parties.iter().any(|party| party.is_outside_line_of(&account))
+            {
+                core.media.limit_recordings_after_hangup(&mut core.effects, &account);
             }
         }
     }
 
     /// Starts the CDR row, the charges and the duration limit of an answered attempt. Unless this is the first answer,
     /// `former` is the call so far.
-    pub(crate) fn open(
+    pub(crate) fn from_answered_attempt(
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         attempt: &CallAttempt,
         former: Option<&Self>,
     ) -> Self {
-        let former = former.map(|former| (former, attempt.side()));
-        let mut call = Self::new(CdrCalleeFields::of(attempt), env.now.mono, env.now.mono + env.settings.max_call);
+        let former = former.map(|former| (former, attempt.new_leg_side()));
+        let mut call = Self::new(
+            CdrCalleeFields::from_attempt(attempt),
+            context.now.mono,
+            context.now.mono + context.settings.max_call,
+        );
         // After a pickup, the row names the user that answered.
-        if let Some((rung, picker)) =
-            call.callee.user.as_mut().zip(core.leg(attempt.side()).and_then(|leg| leg.guest.as_ref()?.user_name()))
+        if let Some((rung, picker)) = call
+            .callee
+            .user
+            .as_mut()
+            .zip(core.leg(attempt.new_leg_side()).and_then(|leg| leg.joined_party.as_ref()?.user_name()))
         {
             *rung = picker;
         }
-        let leaving = former.and_then(|(former, side)| Some((former.callee_of(side)?, former.end_of(side, env))));
-        call.callee.answer(core, env, attempt, leaving.as_ref().map(|(old, _)| *old));
-        former.iter().for_each(|(former, _)| former.record_wait(core, env));
+        let leaving = former
+            .and_then(|(former, side)| Some((former.cdr_fields_of_leg(side)?, former.end_time_of_leg(side, context))));
+        call.callee.record_answer(core, context, attempt, leaving.as_ref().map(|(old, _)| *old));
+        former.iter().for_each(|(former, _)| former.record_queue_wait(core, context));
         if let Some((old, then)) = leaving {
             let reason =
                 if attempt.plan.calls_agent() { crate::record::CDR_REASON_AGENT_ANSWERED } else { "transferred" };
-            core.close_row(&then, old, &EndCause::new(200, 16, EndedBy::Callee, reason));
-            call.callee.begin_to_pay(core, env);
+            core.close_row(&then, old, &EndCause::new(status::OK, q850::NORMAL_CLEARING, EndedBy::Callee, reason));
+            call.callee.start_credit_meters(core, context);
         }
         if let Some((former, side)) = former {
             // If we called the remaining party, its row stays open, because its carrier keeps charging.
-            call.other = former.callee_of(side.other()).cloned().map(Box::new);
-            (call.side, call.answered, call.until) = (side, former.answered, former.until);
-            call.end_inbound_charge(core, env);
+            call.other_leg_row = former.cdr_fields_of_leg(side.other()).cloned().map(Box::new);
+            call.side = side;
+            call.answered = former.answered;
+            call.until = former.until;
+            call.end_inbound_charge(core, context);
         }
         if let Some((lrn, caller)) = attempt.lrn().zip(core.caller.as_mut()) {
             *call.callee.payer.as_mut().map_or(&mut caller.lrn, |payer| &mut payer.lrn) = lrn.to_string().into();
@@ -163,46 +182,53 @@ impl ConnectedCall {
         if core.has_emergency_service() {
             core.media.exempt_from_recording_rules();
         }
-        let from = attempt.payer().or(core.caller.as_deref()).and_then(|caller| caller.source.trunk());
-        call.until = attempt.deadline(env, from, call.until);
-        call.open_rows(core, env);
-        core.out
-            .push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: TrunkDirection::Egress }));
+        let from = attempt.paying_caller().or(core.caller.as_deref()).and_then(|caller| caller.source.trunk());
+        call.until = attempt.call_deadline(context, from, call.until);
+        call.open_rows(core, context);
+        core.effects.push_back(Effect::Event(Count::Answered {
+            trunk: attempt.trunk_metric_label(),
+            direction: TrunkDirection::Egress,
+        }));
         call
     }
 
     /// Closes the row of an inbound call whose caller has left a bridge, once only the customer's own parties remain.
     /// Returns whether it did.
-    pub(crate) fn end_inbound_charge(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> bool {
-        let is_internal = |row: &CdrCalleeFields| core.media.members().iter().all(|it| it.account == *row.account);
+    pub(crate) fn end_inbound_charge(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> bool {
+        let is_internal =
+            |row: &CdrCalleeFields| core.media.bridge_members().iter().all(|it| it.account == *row.account);
         let is_over = |row: &&CdrCalleeFields| {
             *self.callee.trunk == *schema::Trunk::BRIDGE_NAME && is_inbound_sale(row) && is_internal(row)
         };
-        let Some(row) = self.other.as_deref().filter(is_over) else { return false };
+        let Some(row) = self.other_leg_row.as_deref().filter(is_over) else { return false };
         let stays = self.side.other();
-        core.close_row(env, row, &EndCause::new(200, 16, EndedBy::Caller, "bye"));
-        core.count_end(env, &core.paths[0].leg(stays).clone(), stays, self);
-        self.other = None;
+        core.close_row(context, row, &EndCause::new(status::OK, q850::NORMAL_CLEARING, EndedBy::Caller, "bye"));
+        core.count_ended_leg(context, &core.leg_pairs[0].leg(stays).clone(), stays, self);
+        self.other_leg_row = None;
         true
     }
 
     /// Opens the call's CDR rows on this node.
-    pub(crate) fn open_rows(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-        self.write_rows(core, env, "", CdrOperation::Open);
+    pub(crate) fn open_rows(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+        self.write_rows(core, context, "", CdrOperation::Open);
     }
 
-    /// Writes the call's open CDR rows as of `env.now`.
+    /// Writes the call's open CDR rows as of `context.now`.
     pub(crate) fn write_rows(
         &self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         reason: &str,
         record: fn(Box<CdrRow>) -> CdrOperation,
     ) {
-        let ending = EndCause::new(200, 16, EndedBy::Switch, reason);
-        for (callee, is_final) in self.other.iter().map(|other| (&**other, false)).chain([(&self.callee, true)]) {
-            let row = core.caller.as_ref().map(|caller| charging::row(core, env, caller, callee, &ending, is_final));
-            core.out.extend(row.map(|row| Effect::Record(record(Box::new(row)))));
+        let ending = EndCause::new(status::OK, q850::NORMAL_CLEARING, EndedBy::Switch, reason);
+        for (callee, is_final) in self.other_leg_row.iter().map(|other| (&**other, false)).chain([(&self.callee, true)])
+        {
+            let row = core
+                .caller
+                .as_ref()
+                .map(|caller| charging::build_cdr_row(core, context, caller, callee, &ending, is_final));
+            core.effects.extend(row.map(|row| Effect::Record(record(Box::new(row)))));
         }
     }
 
@@ -216,51 +242,58 @@ impl ConnectedCall {
         Now { mono: at.mono.max(self.answered), wall: at.wall.max(self.callee.answered.unwrap_or_default()) }
     }
 
-    fn linked_silence(&self, env: &NodeContextWithTime<'_>) -> Option<&LinkedCallSilenceReport> {
-        self.early_end.as_ref()?.linked_silence.as_ref().filter(|it| it.expires.is_none_or(|at| env.now.mono < at))
+    fn silence_of_linked_call(&self, context: &NodeContextWithTime<'_>) -> Option<&LinkedCallSilenceReport> {
+        self.early_end.as_ref()?.linked_silence.as_ref().filter(|it| it.expires.is_none_or(|at| context.now.mono < at))
     }
 
     /// Whether a linked call is waiting for its party after a takeover.
-    pub(crate) fn misses_linked_party(&self, env: &NodeContextWithTime<'_>) -> bool {
-        self.linked_silence(env).is_some_and(|it| it.expires.is_some())
+    pub(crate) fn misses_linked_party(&self, context: &NodeContextWithTime<'_>) -> bool {
+        self.silence_of_linked_call(context).is_some_and(|it| it.expires.is_some())
     }
 
     /// The context for closing a side's CDR row, with its time set to when that leg ended. A transferor's BYE ends
     /// only a carrier's leg. The charges of a call to a customer last while the other party waits for the new one.
-    pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &NodeContextWithTime<'a>) -> NodeContextWithTime<'a> {
-        let left = self.left.filter(|(left, _)| *left == side && !self.callee_of(side).is_some_and(is_inbound_sale));
+    pub(crate) fn end_time_of_leg<'a>(
+        &self,
+        side: MediaSide,
+        context: &NodeContextWithTime<'a>,
+    ) -> NodeContextWithTime<'a> {
+        let left = self
+            .departed_party
+            .filter(|(left, _)| *left == side && !self.cdr_fields_of_leg(side).is_some_and(is_inbound_sale));
         let over = self.early_end.as_ref().and_then(|end| end.over_since);
-        let silent = self.linked_silence(env).map(|it| self.not_before_answer(it.since));
+        let silent = self.silence_of_linked_call(context).map(|it| self.not_before_answer(it.since));
         let interrupted =
             self.audio_watch().and_then(AudioPresenceWatch::interrupted_at).map(|at| self.not_before_answer(at));
         let over = over.into_iter().chain(silent).chain(interrupted).min_by_key(|at| at.mono);
-        NodeContextWithTime { now: left.map(|(_, at)| at).or(over).unwrap_or(env.now), ..*env }
+        NodeContextWithTime { now: left.map(|(_, at)| at).or(over).unwrap_or(context.now), ..*context }
     }
 }
 
 /// Whether a row charges for a call to a customer, and has no carrier's leg.
 fn is_inbound_sale(row: &CdrCalleeFields) -> bool {
-    row.destination.direction() == CallDirection::Inbound && row.deal.as_ref().is_some_and(|it| it.bought.is_none())
+    row.destination.direction() == CallDirection::Inbound && row.rating.as_ref().is_some_and(|it| it.bought.is_none())
 }
 
 impl CommonState {
     /// Emits the metrics event for the end of an answered leg.
-    pub(crate) fn count_end(
+    pub(crate) fn count_ended_leg(
         &mut self,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         leg: &Leg,
         side: MediaSide,
         call: &ConnectedCall,
     ) {
-        let Some((trunk, direction, callee)) = self.counted(leg, side, call) else { return };
-        let since = env.now.mono.since(call.answered);
-        let duration = callee.map_or(Some(since), |callee| callee.duration(env.now.mono)).unwrap_or_default();
-        self.out.push_back(Effect::Event(Count::Ended { trunk, direction, duration }));
+        let Some((trunk, direction, callee)) = self.metric_labels_of_leg(leg, side, call) else { return };
+        let since = context.now.mono.since(call.answered);
+        let duration =
+            callee.map_or(Some(since), |callee| callee.time_since_answer(context.now.mono)).unwrap_or_default();
+        self.effects.push_back(Effect::Event(Count::Ended { trunk, direction, duration }));
     }
 
     /// Returns the `trunk` and direction metrics labels of an answered leg, with its CDR row if we called it. `None`
     /// for a leg that is not counted.
-    pub(crate) fn counted<'a>(
+    pub(crate) fn metric_labels_of_leg<'a>(
         &self,
         leg: &Leg,
         side: MediaSide,
@@ -269,11 +302,14 @@ impl CommonState {
         if leg.attempt == REPLACES_ATTEMPT_NUMBER {
             return None;
         }
-        if let Some(callee) = call.callee_of(side) {
-            return Some((callee.metric.clone(), TrunkDirection::Egress, Some(callee)));
+        if let Some(callee) = call.cdr_fields_of_leg(side) {
+            return Some((callee.trunk_metric_label.clone(), TrunkDirection::Egress, Some(callee)));
         }
-        let caller = self.caller.as_ref().filter(|_| leg.attempt == 0)?;
-        Some((caller.source.metric(), TrunkDirection::Ingress, None))
+        if leg.attempt != 0 {
+            return None;
+        }
+        let caller = self.caller.as_ref()?;
+        Some((caller.source.trunk_metric_label(), TrunkDirection::Ingress, None))
     }
 }
 
@@ -283,9 +319,11 @@ pub(crate) fn answered_legs(
     call: &ConnectedCall,
 ) -> impl Iterator<Item = (MediaSide, Arc<str>, TrunkDirection)> {
     let sides = [MediaSide::A, MediaSide::B].into_iter();
-    let legs = sides.filter_map(move |side| Some((side, core.paths.first()?.leg(side)))).filter(|(_, leg)| !leg.gone);
+    let legs = sides
+        .filter_map(move |side| Some((side, core.leg_pairs.first()?.leg(side))))
+        .filter(|(_, leg)| !leg.has_hung_up);
     legs.filter_map(move |(side, leg)| {
-        let (trunk, direction, _) = core.counted(leg, side, call)?;
+        let (trunk, direction, _) = core.metric_labels_of_leg(leg, side, call)?;
         Some((side, trunk, direction))
     })
 }

@@ -2,6 +2,7 @@
 
 use crate::effect::{MediaSide, SIDES};
 use primitives::clock::{Instant, Now};
+use sip::status;
 use std::time::Duration;
 
 /// The interval for asking a silent party, and how long its response stands in for its audio.
@@ -11,7 +12,7 @@ pub(crate) const SILENT_PARTY_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AudioPresenceWatch {
     /// When both parties were last present.
-    pub(crate) last: Now,
+    pub(crate) last_present: Now,
     /// The time of the first report.
     pub(crate) began: Option<Instant>,
     pub(crate) is_interrupted: bool,
@@ -29,7 +30,7 @@ pub(crate) struct AudioPresenceWatch {
 impl AudioPresenceWatch {
     /// The end of the billed time, unless the audio returns.
     pub(crate) fn interrupted_at(&self) -> Option<Now> {
-        self.is_interrupted.then_some(self.last)
+        self.is_interrupted.then_some(self.last_present)
     }
 
     /// The side that the transaction `client` probes.
@@ -38,11 +39,16 @@ impl AudioPresenceWatch {
     }
 
     /// Handles a probe's response other than 481.
-    pub(crate) fn on_response(&mut self, now: Instant, side: MediaSide, code: u16) {
+    pub(crate) fn on_probe_response(&mut self, now: Instant, side: MediaSide, code: u16) {
         match code {
-            500 => self.has_moved_party = true,
+            status::SERVER_INTERNAL_ERROR => self.has_moved_party = true,
             // A proxy may respond for a party that is gone.
-            ..200 | 404 | 408 | 410 | 480 | 502..=504 => {}
+            ..200
+            | status::NOT_FOUND
+            | status::REQUEST_TIMEOUT
+            | status::GONE
+            | status::TEMPORARILY_UNAVAILABLE
+            | 502..=504 => {}
             _ => self.listens_until[side.index()] = now + SILENT_PARTY_PROBE_INTERVAL,
         }
     }

@@ -44,8 +44,8 @@ struct AudioImpairment {
 
 impl AudioMeasurements {
     /// The value of `audio_fault` and the sentence; `None` if nothing was wrong.
-    pub(super) fn diagnosis(&self) -> Option<(&'static str, String)> {
-        match (self.fault(), self.doubts()) {
+    pub(super) fn diagnose(&self) -> Option<(&'static str, String)> {
+        match (self.find_worst_fault(), self.describe_possible_one_way_audio()) {
             (None, None) => None,
             (None, Some(doubts)) => Some(("unconfirmed", format!("The audio may have been one-way: {doubts}."))),
             (Some((fault, text)), None) => Some((fault, format!("{text}."))),
@@ -54,7 +54,7 @@ impl AudioMeasurements {
     }
 
     /// The signs of one-way audio that a healthy call can show too. They blame nobody.
-    fn doubts(&self) -> Option<String> {
+    fn describe_possible_one_way_audio(&self) -> Option<String> {
         let mut doubts = Vec::new();
         for ((_, leg), party) in self.legs.iter().zip(["caller", "callee"]) {
             let seconds = leg.muted_seconds;
@@ -68,12 +68,12 @@ impl AudioMeasurements {
         (!doubts.is_empty()).then(|| doubts.join("; "))
     }
 
-    fn fault(&self) -> Option<(&'static str, String)> {
-        let legs = [self.of_leg(0, "caller"), self.of_leg(1, "callee")];
+    fn find_worst_fault(&self) -> Option<(&'static str, String)> {
+        let legs = [self.find_leg_impairment(0, "caller"), self.find_leg_impairment(1, "callee")];
         let [caller_ms, callee_ms] = legs.each_ref().map(|leg| leg.as_ref().map_or(0.0, |leg| leg.cost_ms));
         let worst_ms = caller_ms.max(callee_ms);
         // A fault of the switch shows on the legs too, as late and lost packets.
-        if let Some(own) = self.of_switch(worst_ms > 0.0).filter(|own| own.cost_ms * 2.0 >= worst_ms) {
+        if let Some(own) = self.find_switch_impairment(worst_ms > 0.0).filter(|own| own.cost_ms * 2.0 >= worst_ms) {
             return Some(("tandem", format!("The fault was in the switch: {}", own.text)));
         }
         let (role, text) = match legs {
@@ -91,7 +91,7 @@ impl AudioMeasurements {
         })
     }
 
-    fn of_switch(&self, are_legs_impaired: bool) -> Option<AudioImpairment> {
+    fn find_switch_impairment(&self, are_legs_impaired: bool) -> Option<AudioImpairment> {
         let unsent =
             self.legs.map(|(_, leg)| leg.unsent as f32 * 100.0 / leg.packets.max(MIN_AUDIO_DIAGNOSIS_PACKETS) as f32);
         let unsent = unsent[0].max(unsent[1]);
@@ -99,36 +99,40 @@ impl AudioMeasurements {
             (ms >= MIN_REPORTED_INTERRUPTION_MS || (ms > 0 && are_legs_impaired))
                 .then(|| AudioImpairment { cost_ms: ms as f32, text: format!("{what} {:.1} s", ms as f32 / 1000.0) })
         };
-        worst([
+        worst_impairment([
             // The failed node's kernel, or a partitioned node, may have gone on forwarding.
             interruption(self.interrupted_ms, "a node failure interrupted the audio for up to"),
             interruption(self.stalled_ms, "an overloaded or paused node interrupted the audio for"),
             (unsent >= AUDIBLE_LOSS_PERCENT)
-                .then(|| self.share(unsent, format!("it failed to send {unsent:.0} % of the audio"))),
+                .then(|| self.impairment_for_percent(unsent, format!("it failed to send {unsent:.0} % of the audio"))),
         ])
     }
 
-    fn of_leg(&self, index: usize, party: &str) -> Option<AudioImpairment> {
+    fn find_leg_impairment(&self, index: usize, party: &str) -> Option<AudioImpairment> {
         let MediaSideStats { packets, lost, silent_ms, missed_percent: missed, jitter_ms, .. } = self.legs[index].1;
         let MediaSideStats { downstream_loss_percent, round_trip_ms, .. } = self.legs[index].1;
         let is_sample = packets + lost >= MIN_AUDIO_DIAGNOSIS_PACKETS;
-        worst([
+        worst_impairment([
             (silent_ms > 0).then(|| AudioImpairment {
                 cost_ms: silent_ms as f32,
                 text: format!("no audio arrived from the {party} for {} s", silent_ms.saturating_add(500) / 1000),
             }),
-            (is_sample && missed >= AUDIBLE_LOSS_PERCENT)
-                .then(|| self.share(missed, format!("{missed:.0} % of the audio from the {party} was lost or late"))),
-            downstream_loss_percent
-                .filter(|loss| *loss >= AUDIBLE_LOSS_PERCENT)
-                .map(|loss| self.share(loss, format!("{loss:.0} % of the audio to the {party} was lost"))),
+            (is_sample && missed >= AUDIBLE_LOSS_PERCENT).then(|| {
+                self.impairment_for_percent(
+                    missed,
+                    format!("{missed:.0} % of the audio from the {party} was lost or late"),
+                )
+            }),
+            downstream_loss_percent.filter(|loss| *loss >= AUDIBLE_LOSS_PERCENT).map(|loss| {
+                self.impairment_for_percent(loss, format!("{loss:.0} % of the audio to the {party} was lost"))
+            }),
             // At their thresholds, jitter and delay weigh as much as loss at its own.
             (is_sample && jitter_ms >= AUDIBLE_JITTER_MS).then(|| {
                 let text = format!("the audio from the {party} had {jitter_ms:.0} ms of jitter");
-                self.share(AUDIBLE_LOSS_PERCENT * jitter_ms / AUDIBLE_JITTER_MS, text)
+                self.impairment_for_percent(AUDIBLE_LOSS_PERCENT * jitter_ms / AUDIBLE_JITTER_MS, text)
             }),
             round_trip_ms.filter(|ms| *ms >= EXCESSIVE_ROUND_TRIP_MS).map(|ms| {
-                self.share(
+                self.impairment_for_percent(
                     AUDIBLE_LOSS_PERCENT * ms / EXCESSIVE_ROUND_TRIP_MS,
                     format!("the round trip to the {party} took {ms:.0} ms"),
                 )
@@ -136,12 +140,12 @@ impl AudioMeasurements {
         ])
     }
 
-    fn share(&self, percent: f32, text: String) -> AudioImpairment {
+    fn impairment_for_percent(&self, percent: f32, text: String) -> AudioImpairment {
         AudioImpairment { cost_ms: self.duration_ms as f32 * percent / 100.0, text }
     }
 }
 
-fn worst<const N: usize>(found: [Option<AudioImpairment>; N]) -> Option<AudioImpairment> {
+fn worst_impairment<const N: usize>(found: [Option<AudioImpairment>; N]) -> Option<AudioImpairment> {
     found.into_iter().flatten().max_by(|one, other| one.cost_ms.total_cmp(&other.cost_ms))
 }
 
@@ -155,7 +159,7 @@ mod tests {
         let legs = [(PeerRole::Customer, clean), (PeerRole::Carrier, clean)];
         let mut evidence = AudioMeasurements { legs, duration_ms: 60_000, stalled_ms: 300, interrupted_ms: 0 };
         impair(&mut evidence);
-        evidence.diagnosis()
+        evidence.diagnose()
     }
 
     #[track_caller]
@@ -181,13 +185,17 @@ mod tests {
         check("unconfirmed", "for 50 s, so it was muted or its audio failed.", |it| it.legs[1].1.muted_seconds = 50);
         check("unconfirmed", "does not report reception in its RTCP.", |it| it.legs[1].1.acknowledges_nothing = true);
         check("customer", "or its audio failed.", |it| {
-            (it.legs[0].1.missed_percent, it.legs[1].1.muted_seconds) = (5.0, 50);
+            it.legs[0].1.missed_percent = 5.0;
+            it.legs[1].1.muted_seconds = 50;
         });
     }
 
     #[test]
     fn of_several_impairments_only_a_dominant_one_is_blamed() {
-        let both = |it: &mut AudioMeasurements| (it.legs[0].1.missed_percent, it.legs[1].1.missed_percent) = (5.0, 6.0);
+        let both = |it: &mut AudioMeasurements| {
+            it.legs[0].1.missed_percent = 5.0;
+            it.legs[1].1.missed_percent = 6.0;
+        };
         check("unknown", "from the callee was lost or late.", both);
         check("tandem", "for 3.0 s.", |it| {
             both(it);
@@ -195,8 +203,12 @@ mod tests {
         });
         check("carrier", "for 40 s.", |it| {
             both(it);
-            (it.legs[1].1.silent_ms, it.interrupted_ms) = (40_000, 2500);
+            it.legs[1].1.silent_ms = 40_000;
+            it.interrupted_ms = 2500;
         });
-        check("unknown", "for 9 s.", |it| (it.legs[1].0, it.legs[1].1.silent_ms) = (PeerRole::Unknown, 9000));
+        check("unknown", "for 9 s.", |it| {
+            it.legs[1].0 = PeerRole::Unknown;
+            it.legs[1].1.silent_ms = 9000;
+        });
     }
 }

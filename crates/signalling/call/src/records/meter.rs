@@ -42,15 +42,15 @@ pub(crate) struct AccountLegPrice {
 
 impl AccountLegPrice {
     /// The price for each paying account, except those without a credit limit and those for which the call is free.
-    pub(crate) fn all<'a>(
-        env: &'a NodeContextWithTime<'_>,
-        deal: &'a LegRating,
+    pub(crate) fn for_each_payer<'a>(
+        context: &'a NodeContextWithTime<'_>,
+        rating: &'a LegRating,
         at: Wall,
     ) -> impl Iterator<Item = Self> {
-        let view = env.view;
-        deal.payers().filter_map(move |account| {
+        let view = context.view;
+        rating.payers().filter_map(move |account| {
             let payer = view.account(account).filter(|payer| CreditTerms::may_hold(payer))?;
-            let priced = deal
+            let priced = rating
                 .tariffs_of(account)
                 .filter(|tariff| !tariff.highest_amount(UNLIMITED_CREDIT_SECONDS * 1000).is_zero());
             let tariffs: SmallVec<[_; 1]> =
@@ -66,34 +66,34 @@ impl AccountLegPrice {
     }
 
     /// Adds the full price for the daily limit, if this one is only for the bundle and the balance.
-    pub(crate) fn with_daily(self) -> impl Iterator<Item = Self> {
+    pub(crate) fn with_daily_limit(self) -> impl Iterator<Item = Self> {
         let daily =
             || Self { account: daily_name(&self.account), bundle: None, limits: LimitScope::Daily, ..self.clone() };
         let daily = (self.limits == LimitScope::Balance).then(daily);
         std::iter::once(self).chain(daily)
     }
 
-    fn sum(&self, amount: impl Fn(&Tariff) -> Decimal) -> Money {
+    fn sum_over_tariffs(&self, amount: impl Fn(&Tariff) -> Decimal) -> Money {
         self.tariffs.iter().map(|(tariff, exchange_rate)| ledger::converted(amount(tariff), *exchange_rate)).sum()
     }
 
     /// The credit that a call needs to last up to this many seconds.
-    fn cost(&self, seconds: u64) -> Money {
-        self.sum(|tariff| tariff.highest_amount(seconds.saturating_mul(1000)))
+    fn credit_needed_for(&self, seconds: u64) -> Money {
+        self.sum_over_tariffs(|tariff| tariff.highest_amount(seconds.saturating_mul(1000)))
     }
 
     /// The charge for exactly this many seconds.
-    fn charge(&self, seconds: u64) -> Money {
-        self.sum(|tariff| tariff.charge(seconds.saturating_mul(1000)).amount)
+    fn charge_for(&self, seconds: u64) -> Money {
+        self.sum_over_tariffs(|tariff| tariff.charge(seconds.saturating_mul(1000)).amount)
     }
 
     /// What a call of this many seconds takes from its bundle.
-    fn billed(&self, seconds: u64) -> Money {
+    fn bundle_usage_for(&self, seconds: u64) -> Money {
         units(self.tariffs.iter().map(|(tariff, _)| tariff.charge(seconds.saturating_mul(1000)).seconds).sum())
     }
 
     /// The duration that the next reservation must cover. It is past the grace period, or calls would need no credit.
-    fn next_second(&self, seconds: u64) -> u64 {
+    fn cost_of_next_second(&self, seconds: u64) -> u64 {
         let grace = |tariff: &Tariff| {
             u64::from(tariff.short_calls.grace_seconds).saturating_sub((tariff.earlier_ms / 1000).into())
         };
@@ -102,9 +102,9 @@ impl AccountLegPrice {
 
     /// The total credit to request after `seconds` of talk time: at least enough for one more second, and at most
     /// enough for [`CREDIT_RESERVATION_SECONDS`] more seconds. A bundle has covered the amount `included`.
-    fn wants(&self, seconds: u64, included: Money) -> CreditReservation {
-        let least = self.cost(self.next_second(seconds)) - included;
-        let most = (self.cost(seconds + CREDIT_RESERVATION_SECONDS) - included).max(least);
+    fn next_credit_request(&self, seconds: u64, included: Money) -> CreditReservation {
+        let least = self.credit_needed_for(self.cost_of_next_second(seconds)) - included;
+        let most = (self.credit_needed_for(seconds + CREDIT_RESERVATION_SECONDS) - included).max(least);
         CreditReservation {
             account: self.account.clone(),
             amount: ReservationRequest { least, most, limits: self.limits },
@@ -112,12 +112,13 @@ impl AccountLegPrice {
         }
     }
 
-    /// Like [`Self::wants`] for the bundle, which has covered the first `included` seconds.
-    fn wants_of_bundle(&self, seconds: u64, included: u64) -> Option<CreditReservation> {
-        let (account, least) = (self.bundle.clone()?, self.billed(self.next_second(included)));
+    /// Like [`Self::next_credit_request`] for the bundle, which has covered the first `included` seconds.
+    fn next_bundle_request(&self, seconds: u64, included: u64) -> Option<CreditReservation> {
+        let account = self.bundle.clone()?;
+        let least = self.bundle_usage_for(self.cost_of_next_second(included));
         let amount = ReservationRequest {
             least,
-            most: self.billed(seconds + CREDIT_RESERVATION_SECONDS).max(least),
+            most: self.bundle_usage_for(seconds + CREDIT_RESERVATION_SECONDS).max(least),
             limits: LimitScope::Both,
         };
         Some(CreditReservation { account, amount, fallback: None })
@@ -129,8 +130,8 @@ impl AccountLegPrice {
 
     /// What an attempt reserves before it starts.
     pub(crate) fn first_reservation(&self) -> CreditReservation {
-        let money = self.wants(0, Money::ZERO);
-        match self.wants_of_bundle(0, 0) {
+        let money = self.next_credit_request(0, Money::ZERO);
+        match self.next_bundle_request(0, 0) {
             Some(seconds) => CreditReservation { fallback: Some(Box::new(money)), ..seconds },
             None => money,
         }
@@ -169,14 +170,14 @@ pub(crate) struct CreditMeter {
     price: AccountLegPrice,
     reserved: Money,
     /// The billed seconds reserved from the bundle. They cover the start of the leg, and `reserved` the rest.
-    bundled: Money,
+    reserved_from_bundle: Money,
     /// What the attempt had reserved from the account and from the bundle. Checkpoints need these amounts until the
     /// requests made at the answer have set `reserved` and `bundled`, which alone decide what is requested next.
     of_attempt: [Money; 2],
     /// The seconds that the bundle was last asked for, until money has been requested for those that it lacked.
     asked_of_bundle: Money,
     /// The leg's duration at the last reservation, in seconds.
-    talked: u64,
+    talked_seconds: u64,
     /// When to request more credit; `None` if the reservation covers any duration.
     ask_at: Option<Instant>,
     /// When the reservation runs out, if known.
@@ -184,15 +185,15 @@ pub(crate) struct CreditMeter {
 }
 
 impl CreditMeter {
-    /// A meter without a reservation or a deadline. [`Self::look`] or [`Self::reserve`] starts it.
+    /// A meter without a reservation or a deadline. [`Self::request_credit_now`] or [`Self::set_reserved_total`] starts it.
     pub(crate) const fn new(price: AccountLegPrice) -> Self {
         Self {
             price,
             reserved: Money::ZERO,
-            bundled: Money::ZERO,
+            reserved_from_bundle: Money::ZERO,
             of_attempt: [Money::ZERO; 2],
             asked_of_bundle: Money::ZERO,
-            talked: 0,
+            talked_seconds: 0,
             ask_at: None,
             until: None,
         }
@@ -202,7 +203,7 @@ impl CreditMeter {
         &self.price.account
     }
 
-    pub(crate) fn reserved(&self) -> Money {
+    pub(crate) fn reserved_credit(&self) -> Money {
         self.reserved.max(self.of_attempt[0])
     }
 
@@ -212,14 +213,14 @@ impl CreditMeter {
         self.of_attempt = [Some(&self.price.account), self.price.bundle.as_ref()].map(total);
     }
 
-    pub(crate) const fn talked(&self) -> u64 {
-        self.talked
+    pub(crate) const fn talked_seconds(&self) -> u64 {
+        self.talked_seconds
     }
 
     /// The amounts reserved from the account and from its bundle's book.
     pub(crate) fn reservations(&self) -> impl Iterator<Item = (&Name, Money)> {
-        std::iter::once((self.account(), self.reserved()))
-            .chain(self.price.bundle.iter().map(|book| (book, self.bundled.max(self.of_attempt[1]))))
+        std::iter::once((self.account(), self.reserved_credit()))
+            .chain(self.price.bundle.iter().map(|book| (book, self.reserved_from_bundle.max(self.of_attempt[1]))))
     }
 
     /// The amount reserved from `book`; `None` if this meter does not use it.
@@ -229,62 +230,72 @@ impl CreditMeter {
 
     /// The part of [`Self::reserved_from`] that was already spent when it was reserved.
     pub(crate) fn spent_from(&self, book: &str) -> Option<Money> {
-        let (reserved, begun) = (self.reserved_from(book)?, self.talked + 1);
+        let reserved = self.reserved_from(book)?;
+        let begun = self.talked_seconds + 1;
         let spent = match **self.account() == *book {
-            true => self.price.charge(begun) - self.price.charge(self.included()),
-            false => self.price.billed(begun),
+            true => self.price.charge_for(begun) - self.price.charge_for(self.bundle_seconds()),
+            false => self.price.bundle_usage_for(begun),
         };
         Some(spent.min(reserved).max(Money::ZERO))
     }
 
     /// The seconds of talk time that the bundle covers.
-    fn included(&self) -> u64 {
-        if self.bundled == Money::ZERO {
+    fn bundle_seconds(&self) -> u64 {
+        if self.reserved_from_bundle == Money::ZERO {
             return 0;
         }
-        self.bundled
-            .lasts(CREDIT_RESERVATION_SECONDS, UNLIMITED_CREDIT_SECONDS, |seconds| self.price.billed(seconds))
+        self.reserved_from_bundle
+            .lasts(CREDIT_RESERVATION_SECONDS, UNLIMITED_CREDIT_SECONDS, |seconds| self.price.bundle_usage_for(seconds))
             .unwrap_or(UNLIMITED_CREDIT_SECONDS)
     }
 
     /// The seconds of talk time that the bundle and `money` cover; `None` for unlimited.
-    fn paid(&self, money: Money) -> Option<u64> {
-        match self.included() {
-            0 => money.lasts(CREDIT_RESERVATION_SECONDS, UNLIMITED_CREDIT_SECONDS, |seconds| self.price.cost(seconds)),
+    fn covered_seconds(&self, money: Money) -> Option<u64> {
+        match self.bundle_seconds() {
+            0 => money.lasts(CREDIT_RESERVATION_SECONDS, UNLIMITED_CREDIT_SECONDS, |seconds| {
+                self.price.credit_needed_for(seconds)
+            }),
             included if money == Money::ZERO => Some(included),
-            included => (money + self.price.charge(included))
-                .lasts(CREDIT_RESERVATION_SECONDS, UNLIMITED_CREDIT_SECONDS, |seconds| self.price.cost(seconds))
+            included => (money + self.price.charge_for(included))
+                .lasts(CREDIT_RESERVATION_SECONDS, UNLIMITED_CREDIT_SECONDS, |seconds| {
+                    self.price.credit_needed_for(seconds)
+                })
                 .map(|paid| paid.max(included)),
         }
     }
 
     /// Sets the total reserved from the account or from its bundle's book, and recomputes when the leg must end.
-    pub(crate) fn reserve(&mut self, now: Instant, answered: Instant, book: &str, total: Money) {
-        *(if **self.account() == *book { &mut self.reserved } else { &mut self.bundled }) = total;
-        self.talked = now.since(answered).as_secs();
-        let needs_money = self.bundled < self.asked_of_bundle;
+    pub(crate) fn set_reserved_total(&mut self, now: Instant, answered: Instant, book: &str, total: Money) {
+        *(if **self.account() == *book { &mut self.reserved } else { &mut self.reserved_from_bundle }) = total;
+        self.talked_seconds = now.since(answered).as_secs();
+        let needs_money = self.reserved_from_bundle < self.asked_of_bundle;
         // After `look`, the leg must not end before the money has been requested too.
         if !needs_money || self.until.is_some() {
-            self.schedule(now, answered);
+            self.schedule_deadlines(now, answered);
         }
         if needs_money {
             self.ask_at = Some(now);
         }
     }
 
-    /// Continues from a checkpoint. `stored` returns a book's reservation and [`Self::talked`].
-    pub(crate) fn resume(&mut self, now: Instant, answered: Instant, stored: impl Fn(&str) -> (Money, u64)) {
-        (self.reserved, self.talked) = stored(self.account());
+    /// Continues from a checkpoint. `stored` returns a book's reservation and [`Self::talked_seconds`].
+    pub(crate) fn resume_from_checkpoint(
+        &mut self,
+        now: Instant,
+        answered: Instant,
+        stored: impl Fn(&str) -> (Money, u64),
+    ) {
+        (self.reserved, self.talked_seconds) = stored(self.account());
         if self.price.limits == LimitScope::Daily && self.reserved == Money::ZERO {
             // An older release reserved nothing, and a refusal must not end the leg at its answer.
-            self.reserved = self.price.cost(now.since(answered).as_secs());
+            self.reserved = self.price.credit_needed_for(now.since(answered).as_secs());
         }
-        self.bundled = self.price.bundle.as_deref().map_or(Money::ZERO, |book| stored(book).0);
-        self.schedule(now, answered);
+        self.reserved_from_bundle = self.price.bundle.as_deref().map_or(Money::ZERO, |book| stored(book).0);
+        self.schedule_deadlines(now, answered);
     }
 
-    fn schedule(&mut self, now: Instant, answered: Instant) {
-        self.until = self.paid(self.reserved).map(|seconds| answered + Duration::from_secs(seconds));
+    fn schedule_deadlines(&mut self, now: Instant, answered: Instant) {
+        self.until = self.covered_seconds(self.reserved).map(|seconds| answered + Duration::from_secs(seconds));
         self.ask_at = self.until.map(|until| {
             let left = until.since(now);
             now + left.saturating_sub(CREDIT_RENEWAL_LEAD_TIME).max(left / 2).max(MIN_CREDIT_REQUEST_INTERVAL)
@@ -297,42 +308,48 @@ impl CreditMeter {
     }
 
     /// When the credit ran out, if it has.
-    pub(crate) fn ended(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn exhausted_at(&self, now: Instant) -> Option<Instant> {
         self.until.filter(|until| *until <= now)
     }
 
     /// Lets the leg continue until `later` if its reservation has run out.
-    pub(crate) fn postpone(&mut self, now: Instant, later: Instant) {
-        self.until = self.ended(now).map(|_| later).or(self.until);
+    pub(crate) fn postpone_exhaustion(&mut self, now: Instant, later: Instant) {
+        self.until = self.exhausted_at(now).map(|_| later).or(self.until);
     }
 
     /// Whether the account's credit is about to run out, judged by a request that raises the reservation to `total`
     /// after `talked` seconds. A small reservation alone does not say so, because low credit is granted in parts.
-    pub(crate) fn is_running_dry(&self, talked: u64, total: Money) -> bool {
-        self.paid(total).is_some_and(|paid| {
-            let granted = paid.saturating_sub(self.paid(self.reserved).unwrap_or(paid));
+    pub(crate) fn is_running_out(&self, talked: u64, total: Money) -> bool {
+        self.covered_seconds(total).is_some_and(|paid| {
+            let granted = paid.saturating_sub(self.covered_seconds(self.reserved).unwrap_or(paid));
             paid.saturating_sub(talked) + granted * SPARE_CREDIT_TO_GRANT_RATIO <= LOW_CREDIT_WARNING_SECONDS
         })
     }
 
     /// Whether it is time to request more credit.
-    pub(crate) fn is_due(&self, now: Instant) -> bool {
+    pub(crate) fn is_request_due(&self, now: Instant) -> bool {
         self.ask_at.is_some_and(|at| at <= now)
     }
 
     /// Makes a credit request due now and clears the expiry time, so that the call continues until the response
     /// arrives.
-    pub(crate) const fn look(&mut self, now: Instant) {
-        (self.ask_at, self.until) = (Some(now), None);
+    pub(crate) const fn request_credit_now(&mut self, now: Instant) {
+        self.ask_at = Some(now);
+        self.until = None;
     }
 
     /// Returns the next reservation to request for a call that has lasted `talked` seconds, and schedules a repeat in
     /// case the request gets no response. The bundle is asked first, and then the account for what the bundle lacked.
-    pub(crate) fn next(&mut self, now: Instant, talked: u64) -> CreditReservation {
+    pub(crate) fn take_next_request(&mut self, now: Instant, talked: u64) -> CreditReservation {
         self.ask_at = Some(now + CREDIT_REQUEST_TIMEOUT);
-        let (paid, included) = (self.paid(self.reserved).unwrap_or(talked).max(talked), self.included());
-        let of_bundle = self.price.wants_of_bundle(paid, included).filter(|_| self.bundled >= self.asked_of_bundle);
+        let paid = self.covered_seconds(self.reserved).unwrap_or(talked).max(talked);
+        let included = self.bundle_seconds();
+        let of_bundle = if self.reserved_from_bundle >= self.asked_of_bundle {
+            self.price.next_bundle_request(paid, included)
+        } else {
+            None
+        };
         self.asked_of_bundle = of_bundle.as_ref().map_or(Money::ZERO, |wants| wants.amount.most);
-        of_bundle.unwrap_or_else(|| self.price.wants(paid, self.price.charge(included)))
+        of_bundle.unwrap_or_else(|| self.price.next_credit_request(paid, self.price.charge_for(included)))
     }
 }

@@ -18,7 +18,7 @@ use crate::setup::fork::{self, AnsweredAttempt};
 use crate::setup::offer;
 use primitives::clock::Instant;
 use sip::dialog::Dialog;
-use sip::{Message, Method, Name, OutgoingMessageSummary};
+use sip::{Message, Method, Name, OutgoingMessageSummary, status};
 use std::time::Duration;
 
 /// The wait for a response to the CANCEL, and then to the re-INVITE, from a phone that may be unreachable from this
@@ -58,9 +58,9 @@ impl TakeoverCalleeAdoption {
             || unsettled.former_invite.as_ref().is_some_and(|it| it.callee == *callee.name())
     }
 
-    pub(crate) fn begin(
+    pub(crate) fn begin_adoption(
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         attempt: CallAttempt,
     ) -> CalleeAdoptionResult {
         let mut dialogs = Vec::new();
@@ -72,20 +72,20 @@ impl TakeoverCalleeAdoption {
         }
         // The response may have arrived while the attempt waited for its channel.
         untagged.take_if(|invite| !is_cancelling(core, invite.request.call_id()));
-        let mut adoption = Box::new(Self { attempt, until: env.now.mono + CALLEE_TAG_TIMEOUT, dialogs, untagged });
+        let mut adoption = Box::new(Self { attempt, until: context.now.mono + CALLEE_TAG_TIMEOUT, dialogs, untagged });
         if adoption.untagged.is_none() {
-            adoption.wait(env, CALLEE_ADOPTION_RESPONSE_TIMEOUT);
+            adoption.restart_wait(context, CALLEE_ADOPTION_RESPONSE_TIMEOUT);
         }
-        adoption.advance(core, env)
+        adoption.advance_adoption(core, context)
     }
 
     /// Restarts the wait for the callee, which lasts `for_unreached` if it may be unreachable.
-    fn wait(&mut self, env: &NodeContextWithTime<'_>, for_unreached: Duration) {
+    fn restart_wait(&mut self, context: &NodeContextWithTime<'_>, for_unreached: Duration) {
         let is_reachable = self.dialogs.iter().any(|(dialog, _)| dialog.is_reachable);
-        self.until = env.now.mono + if is_reachable { env.settings.timers.give_up() } else { for_unreached };
+        self.until = context.now.mono + if is_reachable { context.settings.timers.give_up() } else { for_unreached };
     }
 
-    pub(crate) fn awaits(&self, event: &StateMachineEvent) -> bool {
+    pub(crate) fn awaits_event(&self, event: &StateMachineEvent) -> bool {
         let (StateMachineEvent::Response { about, .. } | StateMachineEvent::Lost { about, .. }) = event else {
             return false;
         };
@@ -101,13 +101,13 @@ impl TakeoverCalleeAdoption {
     pub(crate) fn on_event(
         mut self: Box<Self>,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         event: StateMachineEvent,
     ) -> CalleeAdoptionResult {
         if let StateMachineEvent::Response { message, .. } = &event
-            && message.code() >= Some(200)
+            && message.code() >= Some(status::OK)
             && let Some(invite) = self.untagged.take()
-            && let Some(mut dialog) = dialog_of_cancel_response(core, env, invite, message)
+            && let Some(mut dialog) = dialog_of_cancel_response(core, context, invite, message)
             && !has_open_bye(core, &dialog.leg.dialog)
         {
             // The callee's repeated 2xx may have come first, when its dialog still looked unwanted.
@@ -123,24 +123,30 @@ impl TakeoverCalleeAdoption {
             self.attempt.client = about.client;
             let message = if let StateMachineEvent::Response { message, .. } = event { Some(message) } else { None };
             match message.as_ref().and_then(|message| message.code()).zip(message) {
-                Some((..200, _)) => self.wait(env, CALLEE_ADOPTION_PROGRESS_TIMEOUT),
+                Some((..200, _)) => self.restart_wait(context, CALLEE_ADOPTION_PROGRESS_TIMEOUT),
                 Some((..300, message)) => {
                     let (dialog, _) = self.dialogs.remove(at);
-                    self.give_up(core, env);
-                    let answer = connect(core, env, self.attempt.clone(), dialog, message);
+                    self.end_remaining_dialogs(core, context);
+                    let answer = accept_as_answer(core, context, self.attempt.clone(), dialog, message);
                     return answer
                         .map_or_else(|| CalleeAdoptionResult::No(Box::new(self.attempt)), CalleeAdoptionResult::Yes);
                 }
-                Some((481, _)) => core.takeover.stop_adopting(&self.dialogs.remove(at).0.leg.dialog),
-                Some(_) | None => end_former_callee(core, env, self.dialogs.remove(at).0.leg),
+                Some((status::CALL_DOES_NOT_EXIST, _)) => {
+                    core.takeover.stop_adopting_dialogs(&self.dialogs.remove(at).0.leg.dialog)
+                }
+                Some(_) | None => end_former_callee(core, context, self.dialogs.remove(at).0.leg),
             }
         }
-        self.advance(core, env)
+        self.advance_adoption(core, context)
     }
 
-    fn advance(mut self: Box<Self>, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> CalleeAdoptionResult {
-        if (self.dialogs.is_empty() && self.untagged.is_none()) || env.now.mono >= self.until {
-            self.give_up(core, env);
+    fn advance_adoption(
+        mut self: Box<Self>,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+    ) -> CalleeAdoptionResult {
+        if (self.dialogs.is_empty() && self.untagged.is_none()) || context.now.mono >= self.until {
+            self.end_remaining_dialogs(core, context);
             return CalleeAdoptionResult::No(Box::new(self.attempt));
         }
         let mut has_sent = false;
@@ -148,27 +154,33 @@ impl TakeoverCalleeAdoption {
             self.dialogs.iter_mut().filter(|it| it.1.is_none())
         {
             if !is_cancelling(core, leg.dialog.call_id())
-                && let Ok(offer) = offer::write(core, env, &mut self.attempt)
+                && let Ok(offer) = offer::write_offer(core, context, &mut self.attempt)
             {
-                *client = Some(reinvite(core, env, &self.attempt, (leg, *invite_seq), &offer.unwrap_or_default()));
+                *client = Some(send_ack_and_reinvite(
+                    core,
+                    context,
+                    &self.attempt,
+                    (leg, *invite_seq),
+                    &offer.unwrap_or_default(),
+                ));
                 has_sent = true;
             }
         }
         if has_sent {
-            self.wait(env, CALLEE_ADOPTION_RESPONSE_TIMEOUT);
+            self.restart_wait(context, CALLEE_ADOPTION_RESPONSE_TIMEOUT);
         }
         CalleeAdoptionResult::Pending(self)
     }
 
     /// Ends the dialogs that are left.
-    pub(crate) fn give_up(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+    pub(crate) fn end_remaining_dialogs(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
         for (dialog, client) in &self.dialogs {
             if let Some(id) = *client {
                 // The attempt keeps its channel.
-                core.tx.client(id).into_iter().for_each(|client| client.attempt = 0);
-                abandoned_invite::give_up(core, env, id, None);
+                core.transactions.client_by_id(id).into_iter().for_each(|client| client.attempt = 0);
+                abandoned_invite::abandon_invite(core, context, id, None);
             }
-            end_former_callee(core, env, dialog.leg.clone());
+            end_former_callee(core, context, dialog.leg.clone());
         }
     }
 }
@@ -177,14 +189,14 @@ impl TakeoverCalleeAdoption {
 /// is from a proxy.
 fn dialog_of_cancel_response(
     core: &CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     invite: PreTakeoverInvite,
     response: &Message,
 ) -> Option<PreTakeoverEarlyDialog> {
     response.to_tag()?;
-    let mut leg = Leg::new(Dialog::uac(&invite.request, response)?, invite.flow, false, response, env.locals);
+    let mut leg = Leg::new(Dialog::uac(&invite.request, response)?, invite.flow, false, response, context.locals);
     leg.attempt = invite.attempt;
-    leg.dialog.take_over(core.spare());
+    leg.dialog.take_over(core.takeover_cseq_gap());
     Some(PreTakeoverEarlyDialog {
         callee: invite.callee,
         leg,
@@ -195,49 +207,58 @@ fn dialog_of_cancel_response(
 }
 
 fn is_cancelling(core: &CommonState, call_id: &str) -> bool {
-    core.tx.clients.iter().any(|client| client.method == Method::Cancel && is_outstanding_on(client, call_id))
+    core.transactions.clients.iter().any(|client| client.method == Method::Cancel && is_outstanding_on(client, call_id))
 }
 
 /// Whether a BYE in `dialog` is under way, which a re-INVITE could overtake.
 fn has_open_bye(core: &CommonState, dialog: &Dialog) -> bool {
-    let byes = core.tx.clients.iter().filter(|client| client.method == Method::Bye && client.is_needed());
-    let mut sent = byes.filter_map(|client| Message::parse(client.sent()?).ok());
+    let byes = core
+        .transactions
+        .clients
+        .iter()
+        .filter(|client| client.method == Method::Bye && client.awaits_final_response());
+    let mut sent = byes.filter_map(|client| Message::parse(client.sent_request()?).ok());
     sent.any(|bye| bye.call_id() == dialog.call_id() && bye.to_tag() == Some(dialog.remote_tag()))
 }
 
 /// Whether `client` is a request with this Call-ID that has no final response yet.
 fn is_outstanding_on(client: &ClientTransaction, call_id: &str) -> bool {
-    let sent = client.sent().and_then(|bytes| Message::parse(bytes).ok());
-    client.is_needed() && sent.is_some_and(|it| it.call_id() == call_id)
+    let sent = client.sent_request().and_then(|bytes| Message::parse(bytes).ok());
+    client.awaits_final_response() && sent.is_some_and(|it| it.call_id() == call_id)
 }
 
 /// Sends the ACK and the re-INVITE, and returns the latter's transaction.
-fn reinvite(
+fn send_ack_and_reinvite(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: &CallAttempt,
     (leg, invite_seq): (&mut Leg, u32),
     offer: &[u8],
 ) -> u32 {
-    let (flow, forwards, [of_ack, number]) = (leg.flow, env.settings.max_forwards, [core.number(), core.number()]);
-    let ack = leg.dialog.ack(invite_seq, core.via(env, &flow, of_ack), forwards).finish();
-    let ack = trunk_rules::sent(core, ack);
-    core.send(OutgoingMessageSummary::request(Method::Ack, &ack), ack, flow, 0);
-    let contact = core.contact_as(env, &flow, leg.dialog.is_secure(), attempt.plan.target.as_origin().trunk());
-    let mut invite = leg.dialog.request(Method::Invite, core.via(env, &flow, number), Some(&contact), forwards);
-    CommonState::sign(env, &mut invite, Name::UserAgent);
-    let invite = trunk_rules::sent(core, invite.finish_with("application/sdp", offer));
-    let mut client = ClientTransaction::new(env, number, Method::Invite, MediaSide::B, flow, invite.clone());
-    (client.purpose, client.attempt, client.outline) = (RequestPurpose::Setup, attempt.number, client.outline.within());
+    let flow = leg.flow;
+    let forwards = context.settings.max_forwards;
+    let [of_ack, number] = [core.allocate_transaction_number(), core.allocate_transaction_number()];
+    let ack = leg.dialog.ack(invite_seq, core.build_via(context, &flow, of_ack), forwards).finish();
+    let ack = trunk_rules::apply_to_sent_request(core, ack);
+    core.send_message(OutgoingMessageSummary::request(Method::Ack, &ack), ack, flow, 0);
+    let contact = core.build_contact(context, &flow, leg.dialog.is_secure(), attempt.plan.target.as_origin().trunk());
+    let mut invite =
+        leg.dialog.request(Method::Invite, core.build_via(context, &flow, number), Some(&contact), forwards);
+    CommonState::add_product_header(context, &mut invite, Name::UserAgent);
+    let invite = trunk_rules::apply_to_sent_request(core, invite.finish_with("application/sdp", offer));
+    let mut client = ClientTransaction::new(context, number, Method::Invite, MediaSide::B, flow, invite.clone());
+    client.purpose = RequestPurpose::Setup;
+    client.attempt = attempt.number;
+    client.summary = client.summary.within();
     client.credentials = core.credentials_for(leg);
-    core.begin(client, invite);
+    core.start_client_transaction(client, invite);
     number
 }
 
 /// Makes the 2xx to the re-INVITE the attempt's answer.
-fn connect(
+fn accept_as_answer(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     mut attempt: CallAttempt,
     former: PreTakeoverEarlyDialog,
     message: Box<Message>,
@@ -245,25 +266,26 @@ fn connect(
     let PreTakeoverEarlyDialog { mut leg, caller_tag, .. } = former;
     // The previous node's INVITE has led to this dialog. If it stayed abandoned, the next takeover would cancel it
     // again, and a retransmission of its 2xx would be released with a BYE.
-    core.tx.clients.retain(|it| {
-        it.purpose != RequestPurpose::Abandoned || it.outline.is_within || !is_outstanding_on(it, leg.dialog.call_id())
+    core.transactions.clients.retain(|it| {
+        it.purpose != RequestPurpose::Abandoned || it.summary.is_within || !is_outstanding_on(it, leg.dialog.call_id())
     });
-    (attempt.call_id, attempt.tag) = (leg.dialog.call_id().into(), leg.dialog.local_tag().into());
+    attempt.call_id = leg.dialog.call_id().into();
+    attempt.tag = leg.dialog.local_tag().into();
     let caller = core.caller.as_mut()?;
     // After early media, the caller ignores the SDP of a 2xx in that dialog. So its ACK must not count as a move.
     core.takeover.has_same_address |= *std::mem::replace(&mut caller.tag, (*caller_tag).into()) != *caller_tag;
     // Unlike the first 2xx, that of a re-INVITE leaves the route set as it is (RFC 3261 §12.2.1.2).
     leg.dialog.confirm_as_uas();
-    fork::add_path(core, env, &attempt, leg)?;
+    fork::add_path(core, context, &attempt, leg)?;
     core.count_attempt(&mut attempt);
-    let path = fork::confirm(core, env, &attempt, &message)?;
+    let path = fork::confirm_dialog(core, context, &attempt, &message)?;
     Some(AnsweredAttempt { attempt: Box::new(attempt), path, sdp: message.sdp(), message: Some(message) })
 }
 
 /// Ends the early dialogs that no attempt has taken up, once the call is answered or has failed.
-pub(crate) fn end_remaining(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+pub(crate) fn end_remaining(core: &mut CommonState, context: &NodeContextWithTime<'_>) {
     let Some(unsettled) = &mut core.takeover.unsettled else { return };
     for dialog in std::mem::take(&mut unsettled.former_callees) {
-        end_former_callee(core, env, dialog.leg);
+        end_former_callee(core, context, dialog.leg);
     }
 }

@@ -4,20 +4,28 @@ use crate::capabilities::NETWORK_BLOCKED_PHRASE;
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use schema::E164;
-use sip::Message;
+use sip::{Message, status};
 
 /// Whether a response says that a network blocked the call. It must reach the caller, and the call must not be routed
 /// around the block.
 pub(crate) fn is_blocked(response: &Message) -> bool {
-    response.code() == Some(603) && response.reason_phrase().trim_ascii().eq_ignore_ascii_case(NETWORK_BLOCKED_PHRASE)
+    response.code() == Some(status::DECLINE)
+        && response.reason_phrase().trim_ascii().eq_ignore_ascii_case(NETWORK_BLOCKED_PHRASE)
 }
 
 /// The Reason header for our own rejection with `code`, if that blocks the call and a screen has `redress`.
-pub(crate) fn reason(core: &CommonState, env: &NodeContextWithTime<'_>, code: u16) -> Option<String> {
+pub(crate) fn blocking_reason_header(
+    core: &CommonState,
+    context: &NodeContextWithTime<'_>,
+    code: u16,
+) -> Option<String> {
     // Once a call is routed, a 603 is a callee's.
-    let redress = env.view.redress().filter(|_| code == 603 && core.setup.route.is_none())?;
+    if code != status::DECLINE || core.setup.route.is_some() {
+        return None;
+    }
+    let redress = context.view.redress()?;
     let caller = core.caller.as_deref()?;
-    let is_terminating = E164::dialled(&caller.called).is_some_and(|number| env.view.number(number).is_some());
+    let is_terminating = E164::dialled(&caller.called).is_some_and(|number| context.view.number(number).is_some());
     let is_transit = caller.source.trunk().is_some_and(|trunk| trunk.is_trusted());
     // The locations of Q.850 (RFC 8606).
     let location = match (is_terminating, is_transit) {

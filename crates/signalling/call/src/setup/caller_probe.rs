@@ -9,8 +9,8 @@ use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::effect::MediaSide;
 use crate::setup::fork;
 use primitives::clock::Instant;
-use sip::Method;
 use sip::dialog::Dialog;
+use sip::{Method, status};
 use std::time::Duration;
 
 /// The delay before the caller is first probed, which gives the callee's phone time to ring again after the takeover.
@@ -37,7 +37,7 @@ pub(crate) struct CallerProbe {
     at: Option<Instant>,
     /// How many of the caller's earlier dialogs, such as those of the call's previous node, have been probed since the
     /// current dialog returned 481.
-    asked: usize,
+    probed_dialog_count: usize,
     /// When to probe in the dialog of the call's previous node.
     first_dialog_at: Option<Instant>,
 }
@@ -45,12 +45,16 @@ pub(crate) struct CallerProbe {
 impl CallerProbe {
     /// Starts probing the caller after an INVITE was sent to the callee. `None` if the call was not taken over, because
     /// this node would then have received any CANCEL.
-    pub(crate) fn begin(core: &CommonState, env: &NodeContextWithTime<'_>) -> Option<Box<Self>> {
+    pub(crate) fn start_probing(core: &CommonState, context: &NodeContextWithTime<'_>) -> Option<Box<Self>> {
         if core.takeover.count == 0 {
             return None;
         }
         let first_dialog_at = core.takeover.unsettled.as_ref().and_then(|unsettled| unsettled.caller_probe_at);
-        Some(Box::new(Self { at: Some(env.now.mono + FIRST_CALLER_PROBE_DELAY), asked: 0, first_dialog_at }))
+        Some(Box::new(Self {
+            at: Some(context.now.mono + FIRST_CALLER_PROBE_DELAY),
+            probed_dialog_count: 0,
+            first_dialog_at,
+        }))
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
@@ -58,49 +62,62 @@ impl CallerProbe {
     }
 
     /// Sends a probe if one is due.
-    pub(crate) fn on_timer(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-        if self.first_dialog_at.take_if(|at| env.now.mono >= *at).is_some() {
+    pub(crate) fn on_timer(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+        if self.first_dialog_at.take_if(|at| context.now.mono >= *at).is_some() {
             core.takeover.unsettled.get_or_insert_default().caller_probe_at = None;
-            ask_in_first_dialog(core, env);
+            probe_first_dialog(core, context);
         }
-        if self.at.is_none_or(|at| env.now.mono < at) {
+        if self.at.is_none_or(|at| context.now.mono < at) {
             return;
         }
-        self.at = Some(env.now.mono + WAITING_CALLER_PROBE_INTERVAL);
-        let is_out =
-            core.tx.clients.iter().any(|client| client.purpose == RequestPurpose::StillWaits && client.is_needed());
+        self.at = Some(context.now.mono + WAITING_CALLER_PROBE_INTERVAL);
+        let is_out = core
+            .transactions
+            .clients
+            .iter()
+            .any(|client| client.purpose == RequestPurpose::StillWaits && client.awaits_final_response());
         // With several early dialogs, a phone may know only the last.
-        let mut responded = (0..core.paths.len()).filter(|path| core.paths[*path].is_announced);
+        let mut responded = (0..core.leg_pairs.len()).filter(|path| core.leg_pairs[*path].is_announced);
         let Some(path) = responded.next() else {
             // The callee is not ringing yet.
-            self.at = Some(env.now.mono + FIRST_CALLER_PROBE_DELAY);
+            self.at = Some(context.now.mono + FIRST_CALLER_PROBE_DELAY);
             return;
         };
         if responded.next().is_some() || is_out {
             return;
         }
-        self.asked = 0;
-        ask_in(core, env, MediaSide::A, path);
+        self.probed_dialog_count = 0;
+        probe_dialog(core, context, MediaSide::A, path);
     }
 
     /// Processes a probe's response and returns whether the caller is gone. A phone may know only the first early
     /// dialog that it received, so the earlier dialogs must return 481 too.
-    pub(crate) fn has_gone(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, code: u16) -> bool {
-        if code != 481 {
-            if code >= 200 && self.asked > 0 {
+    pub(crate) fn has_caller_gone(
+        &mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        code: u16,
+    ) -> bool {
+        if code != status::CALL_DOES_NOT_EXIST {
+            if code >= 200 && self.probed_dialog_count > 0 {
                 self.at = None;
             }
             return false;
         }
-        let former = former_dialog(core, env, self.asked);
-        self.asked += 1;
+        let former = former_dialog(core, context, self.probed_dialog_count);
+        self.probed_dialog_count += 1;
         let Some(leg) = former else { return true };
         // pjsip has one CSeq counter for all early dialogs, and would reject our later requests.
-        for dialog in core.paths.iter_mut().map(|path| &mut path.leg_mut(MediaSide::A).dialog) {
+        for dialog in core.leg_pairs.iter_mut().map(|path| &mut path.leg_mut(MediaSide::A).dialog) {
             while dialog.next_seq() <= leg.dialog.local_seq() {}
         }
         let credentials = core.credentials_for(&leg);
-        core.request_detached(env, (MediaSide::A, leg), (Method::Options, RequestPurpose::StillWaits), credentials);
+        core.send_request_on_detached_leg(
+            context,
+            (MediaSide::A, leg),
+            (Method::Options, RequestPurpose::StillWaits),
+            credentials,
+        );
         false
     }
 }
@@ -112,15 +129,20 @@ impl CallerProbe {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TakeoverMissingAckCheck {
     at: Option<Instant>,
-    question: Option<u32>,
+    probe_transaction: Option<u32>,
     is_late_offer: bool,
 }
 
 impl TakeoverMissingAckCheck {
     /// Starts waiting for the caller's ACK after the 2xx was sent. `None` if the call was not taken over.
-    pub(crate) fn begin(core: &CommonState, env: &NodeContextWithTime<'_>, is_late_offer: bool) -> Option<Self> {
-        let at = Some(env.now.mono + if is_late_offer { MISSING_ACK_PROBE_DELAY } else { MISSING_ACK_REINVITE_DELAY });
-        (core.takeover.count > 0).then_some(Self { at, question: None, is_late_offer })
+    pub(crate) fn start_waiting_for_ack(
+        core: &CommonState,
+        context: &NodeContextWithTime<'_>,
+        is_late_offer: bool,
+    ) -> Option<Self> {
+        let at =
+            Some(context.now.mono + if is_late_offer { MISSING_ACK_PROBE_DELAY } else { MISSING_ACK_REINVITE_DELAY });
+        (core.takeover.count > 0).then_some(Self { at, probe_transaction: None, is_late_offer })
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
@@ -129,61 +151,69 @@ impl TakeoverMissingAckCheck {
 
     /// Checks whether the wait for the caller's ACK has expired, and returns `true` if the caller must now be
     /// re-invited. With a late offer it sends an OPTIONS probe instead.
-    pub(crate) fn on_timer(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> bool {
-        let is_due = self.at.take_if(|at| env.now.mono >= *at).is_some();
+    pub(crate) fn on_timer(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> bool {
+        let is_due = self.at.take_if(|at| context.now.mono >= *at).is_some();
         if is_due && self.is_late_offer {
-            self.question = ask_in(core, env, MediaSide::A, 0);
+            self.probe_transaction = probe_dialog(core, context, MediaSide::A, 0);
         }
         is_due && !self.is_late_offer
     }
 
     /// Whether a response is a 481 to our OPTIONS probe, which shows that the caller does not know the call.
-    pub(crate) fn is_confirmed(&self, client: u32, code: Option<u16>) -> bool {
-        self.question == Some(client) && code == Some(481)
+    pub(crate) fn shows_caller_lacks_dialog(&self, client: u32, code: Option<u16>) -> bool {
+        self.probe_transaction == Some(client) && code == Some(status::CALL_DOES_NOT_EXIST)
     }
 }
 
 /// Asks the caller before the callee rings again, because the previous node may have gone on to serve the whole call.
 /// Unless the caller certainly `has_dialog`, the repeated 180 gets a head start.
-pub(crate) fn begin_in_first_dialog(core: &mut CommonState, env: &NodeContextWithTime<'_>, has_dialog: bool) {
+pub(crate) fn begin_in_first_dialog(core: &mut CommonState, context: &NodeContextWithTime<'_>, has_dialog: bool) {
     if has_dialog {
-        ask_in_first_dialog(core, env);
+        probe_first_dialog(core, context);
     } else {
-        let at = env.now.mono + REPEATED_PROVISIONAL_HEAD_START;
+        let at = context.now.mono + REPEATED_PROVISIONAL_HEAD_START;
         core.takeover.unsettled.get_or_insert_default().caller_probe_at = Some(at);
     }
 }
 
 /// The CSeq is below that of any later request.
-fn ask_in_first_dialog(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+fn probe_first_dialog(core: &mut CommonState, context: &NodeContextWithTime<'_>) {
     let (Some(caller), Some(invite)) = (&core.caller, &core.setup.invite) else { return };
     if caller.has_dialog
         && caller.server != 0
         && let Some(dialog) = Dialog::uas(invite, &caller.tag)
     {
-        let leg = Leg::new(dialog, caller.flow, caller.roams, invite, env.locals);
-        core.request_detached(env, (MediaSide::A, leg), (Method::Options, RequestPurpose::StillWaits), None);
+        let leg = Leg::new(dialog, caller.flow, caller.may_use_any_address, invite, context.locals);
+        core.send_request_on_detached_leg(
+            context,
+            (MediaSide::A, leg),
+            (Method::Options, RequestPurpose::StillWaits),
+            None,
+        );
     }
 }
 
 /// Sends an OPTIONS probe to the party on `side`, in the dialog with index `path`.
-pub(crate) fn ask_in(
+pub(crate) fn probe_dialog(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     side: MediaSide,
     path: usize,
 ) -> Option<u32> {
-    let request =
-        OutgoingDialogRequest { path, ..OutgoingDialogRequest::new(env, "OPTIONS", RequestPurpose::StillWaits, b"") };
-    core.request(env, side, request, |_| {})
+    let request = OutgoingDialogRequest {
+        path,
+        ..OutgoingDialogRequest::new(context, "OPTIONS", RequestPurpose::StillWaits, b"")
+    };
+    core.send_dialog_request(context, side, request, |_| {})
 }
 
 /// Rebuilds the leg for one of the caller's earlier dialogs, such as those created before a takeover, so that it can be
 /// probed. `at` is its index among them; the current dialogs are not counted.
-fn former_dialog(core: &CommonState, env: &NodeContextWithTime<'_>, at: usize) -> Option<Leg> {
-    let (caller, invite) = (core.caller.as_ref()?, core.setup.invite.as_ref()?);
-    let is_ours = |tag: &str| core.paths.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == tag);
+fn former_dialog(core: &CommonState, context: &NodeContextWithTime<'_>, at: usize) -> Option<Leg> {
+    let caller = core.caller.as_ref()?;
+    let invite = core.setup.invite.as_ref()?;
+    let is_ours = |tag: &str| core.leg_pairs.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == tag);
     let tag = caller.early_tags.iter().filter(|tag| !is_ours(tag)).nth(at)?;
     let dialog = fork::with_caller(core, invite, tag)?;
-    Some(Leg::new(dialog, caller.flow, caller.roams, invite, env.locals))
+    Some(Leg::new(dialog, caller.flow, caller.may_use_any_address, invite, context.locals))
 }

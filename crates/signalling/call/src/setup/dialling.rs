@@ -13,7 +13,7 @@ use crate::core::CommonState;
 use crate::core::attempt::{CallAttempt, RouteProgress};
 use crate::core::encryption::MediaMismatch;
 use crate::core::event::StateMachineEvent;
-use crate::media::is_certified;
+use crate::media::has_fingerprint;
 use crate::record::EndedBy;
 use crate::records::charging::EndCause;
 use crate::records::credit_control;
@@ -23,6 +23,7 @@ use crate::setup::{early_media, lookups};
 use primitives::clock::Instant;
 use routing::{Attempt, AttemptTarget, MissedCallReason};
 use sip::sdp::{SdpError, SessionDescription};
+use sip::{q850, status};
 use smallvec::SmallVec;
 use stage::{AttemptProgress, DialStage, FailoverMode};
 use std::collections::VecDeque;
@@ -62,15 +63,15 @@ pub(crate) enum DialProgress {
 
 impl Dialler {
     /// Begins the next attempt of the call's route, or its next ring-all group; `None` if nothing is left.
-    pub(crate) fn begin(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<Self> {
-        let mut dialling = Self { group: core.setup.route.as_mut()?.take_group(), ..Self::default() };
+    pub(crate) fn begin_next_attempt(core: &mut CommonState, context: &NodeContextWithTime<'_>) -> Option<Self> {
+        let mut dialling = Self { group: core.setup.route.as_mut()?.take_ring_all_group(), ..Self::default() };
         if dialling.group.is_empty() {
-            let stage = DialStage::begin(core.begin_attempt(env)?, core, env);
+            let stage = DialStage::begin_attempt(core.begin_attempt(context)?, core, context);
             dialling.destinations.push(DialledDestination { route: None, stage });
         }
         for member in dialling.group.chunk_by(|one, next| one.member == next.member) {
-            let mut route = Some(Box::new(core.setup.route.as_ref()?.of_member(member)));
-            if let Some(stage) = on_route(core, &mut route, |core| begin_member(core, env)) {
+            let mut route = Some(Box::new(core.setup.route.as_ref()?.for_group_member(member)));
+            if let Some(stage) = with_route(core, &mut route, |core| begin_member(core, context)) {
                 dialling.destinations.push(DialledDestination { route, stage });
             }
         }
@@ -80,38 +81,38 @@ impl Dialler {
     /// Resumes the attempt that was in progress on the call's previous node. Any channel that it held there is already
     /// acquired here. Hops that used that node's connections, and a SIP user's contacts, must be looked up again.
     /// Credit is reserved per node, so an attempt that needs any passes the gate again.
-    pub(crate) fn resume(
+    pub(crate) fn resume_attempt(
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         mut attempt: CallAttempt,
     ) -> (Self, DialProgress) {
-        attempt.flags = core.flags(env, &attempt.plan);
+        attempt.flags = core.attempt_flags(context, &attempt.plan);
         let is_acquired = matches!(core.resources.acquired_target(attempt.number), Some(AttemptTarget::Trunk(_)))
-            && credit_control::wanted(core, env, attempt.payer(), &attempt.plan).is_empty()
-            && lookups::next_for(core, env, attempt.payer(), &attempt.plan).is_none();
+            && credit_control::initial_reservations(core, context, attempt.paying_caller(), &attempt.plan).is_empty()
+            && lookups::next_request_for_attempt(core, context, attempt.paying_caller(), &attempt.plan).is_none();
         let turn = if is_acquired && !attempt.hops.is_empty() && attempt.hops.iter().all(|hop| hop.flow.is_none()) {
-            stage::prepare(core, env, Box::new(attempt))
+            stage::prepare_offer(core, context, Box::new(attempt))
         } else {
             // The channel is released after the new request, so that no other call takes it in between.
             let mut release = VecDeque::new();
             core.resources.release_egress(&mut release, attempt.number);
             attempt.flags.is_resumed = !release.is_empty();
-            let stage = DialStage::begin(attempt, core, env);
-            core.out.extend(release);
+            let stage = DialStage::begin_attempt(attempt, core, context);
+            core.effects.extend(release);
             AttemptProgress::Pending(stage)
         };
         let mut dialling = Self::default();
-        let progress = dialling.follow(core, env, (0, None), turn);
+        let progress = dialling.continue_destination(core, context, (0, None), turn);
         (dialling, progress)
     }
 
     /// The current attempt of each destination.
-    pub(crate) fn attempts(&self) -> impl Iterator<Item = &CallAttempt> {
+    pub(crate) fn current_attempts(&self) -> impl Iterator<Item = &CallAttempt> {
         self.destinations.iter().map(|destination| destination.stage.attempt())
     }
 
     /// The outstanding INVITE, unless a ring-all group is being called.
-    pub(crate) fn outgoing(&self) -> Option<&OutgoingInvite> {
+    pub(crate) fn outgoing_invite(&self) -> Option<&OutgoingInvite> {
         let [DialledDestination { stage: DialStage::Trying(outgoing), route: None, .. }] = &*self.destinations else {
             return None;
         };
@@ -123,37 +124,37 @@ impl Dialler {
     }
 
     /// Whether an event is the result of one of the destinations' requests.
-    pub(crate) fn awaits(&self, event: &StateMachineEvent) -> bool {
-        self.destinations.iter().any(|destination| destination.stage.awaits(event))
+    pub(crate) fn awaits_event(&self, event: &StateMachineEvent) -> bool {
+        self.destinations.iter().any(|destination| destination.stage.awaits_event(event))
     }
 
-    /// Handles a timer, or an event for which [`Self::awaits`] is true.
+    /// Handles a timer, or an event for which [`Self::awaits_event`] is true.
     pub(crate) fn on_event(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         event: StateMachineEvent,
     ) -> DialProgress {
         if let StateMachineEvent::Anchored(Some(ports)) = &event {
             match &mut core.change.transfer {
                 Some(transfer) if transfer.ports.is_none() && *ports == core.media.ports => {}
                 Some(transfer) => transfer.ports = Some(ports.clone()),
-                None => core.media.anchor(ports.clone()),
+                None => core.media.set_relay_ports(ports.clone()),
             }
         }
         // Counted from the end, which stays valid when a member drops out.
         for left in (1..=self.destinations.len()).rev() {
             let at = self.destinations.len() - left;
             let stage = &self.destinations[at].stage;
-            let is_due = matches!(event, StateMachineEvent::Timer) && stage.poll_timeout() <= env.now.mono;
-            if !is_due && !stage.awaits(&event) {
+            let is_due = matches!(event, StateMachineEvent::Timer) && stage.poll_timeout() <= context.now.mono;
+            if !is_due && !stage.awaits_event(&event) {
                 continue;
             }
             if !matches!(event, StateMachineEvent::Timer | StateMachineEvent::Anchored(_)) {
-                return self.step(core, env, at, event);
+                return self.pass_event_to_destination(core, context, at, event);
             }
             if let last @ (DialProgress::Failed(_) | DialProgress::Answered(_)) =
-                self.step(core, env, at, event.clone())
+                self.pass_event_to_destination(core, context, at, event.clone())
             {
                 return last;
             }
@@ -161,23 +162,23 @@ impl Dialler {
         DialProgress::Pending
     }
 
-    fn step(
+    fn pass_event_to_destination(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         at: usize,
         event: StateMachineEvent,
     ) -> DialProgress {
         let DialledDestination { mut route, stage } = self.destinations.remove(at);
-        let turn = on_route(core, &mut route, |core| stage.on_event(core, env, event));
-        self.follow(core, env, (at, route), turn)
+        let turn = with_route(core, &mut route, |core| stage.on_event(core, context, event));
+        self.continue_destination(core, context, (at, route), turn)
     }
 
     /// Continues with the destination that was taken from index `at`.
-    fn follow(
+    fn continue_destination(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         (at, mut route): (usize, Option<Box<RouteProgress>>),
         turn: AttemptProgress,
     ) -> DialProgress {
@@ -186,21 +187,23 @@ impl Dialler {
                 let is_group_ringing =
                     core.setup.invite.is_some() && route.is_some() && stage.attempt().ringing.is_some();
                 if is_group_ringing && !std::mem::replace(&mut self.is_announced, true) {
-                    early_media::alert(core, env);
-                    early_media::ring(core, env);
+                    early_media::send_own_180(core, context);
+                    early_media::start_ringback(core, context);
                 }
                 (stage, DialProgress::Rings(code))
             }
             AttemptProgress::Pending(stage) => (stage, DialProgress::Pending),
-            AttemptProgress::Answered(answer) => return self.answered(core, env, route, answer),
-            AttemptProgress::Failed(failed) if route.is_none() => return self.failed(core, env, failed),
+            AttemptProgress::Answered(answer) => return self.cancel_other_destinations(core, context, route, answer),
+            AttemptProgress::Failed(failed) if route.is_none() => {
+                return self.continue_after_failure(core, context, failed);
+            }
             AttemptProgress::Failed(failed) => {
                 // The group's fallback may need the channel before a cancelled INVITE has ended.
-                core.resources.release_egress(&mut core.out, failed.attempt.number);
-                let next = on_route(core, &mut route, |core| {
-                    if fail_over(core, env, &failed) { begin_member(core, env) } else { None }
+                core.resources.release_egress(&mut core.effects, failed.attempt.number);
+                let next = with_route(core, &mut route, |core| {
+                    if fail_over(core, context, &failed) { begin_member(core, context) } else { None }
                 });
-                let Some(stage) = next else { return self.member_failed(core, env, failed) };
+                let Some(stage) = next else { return self.on_member_failed(core, context, failed) };
                 (stage, DialProgress::Pending)
             }
         };
@@ -209,16 +212,25 @@ impl Dialler {
     }
 
     /// Cancels the other destinations.
-    fn answered(
+    fn cancel_other_destinations(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         route: Option<Box<RouteProgress>>,
         answer: AnsweredAttempt,
     ) -> DialProgress {
         if let Some(own) = route {
-            self.give_up(core, env, Some(CANCEL_REASON_COMPLETED_ELSEWHERE));
-            self.close(core, env, &EndCause::new(487, 26, EndedBy::Switch, "answered elsewhere"));
+            self.abandon_attempts(core, context, Some(CANCEL_REASON_COMPLETED_ELSEWHERE));
+            self.close_attempt_rows(
+                core,
+                context,
+                &EndCause::new(
+                    status::REQUEST_TERMINATED,
+                    q850::NON_SELECTED_USER_CLEARING,
+                    EndedBy::Switch,
+                    "answered elsewhere",
+                ),
+            );
             // They are needed if the answer turns out to be unusable.
             if let Some(rest) = &mut core.setup.route {
                 own.attempts.into_iter().rev().for_each(|attempt| rest.attempts.push_front(attempt));
@@ -229,118 +241,144 @@ impl Dialler {
     }
 
     /// Goes on dialling after an answer whose SDP has this `error`. Its dialog has been ended.
-    pub(crate) fn reject(
+    pub(crate) fn continue_after_unusable_answer(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         answer: AnsweredAttempt,
         error: SdpError,
     ) -> DialProgress {
         let AnsweredAttempt { mut attempt, sdp, message, .. } = answer;
         let sdp = sdp.and_then(|received| SessionDescription::from_bytes(received).ok());
-        let wants_dtls =
-            env.settings.fingerprint.is_some() && !attempt.shakes() && sdp.as_ref().is_some_and(is_certified);
-        message.iter().for_each(|_| core.record_unusable_answer(env, &attempt, !wants_dtls));
+        let wants_dtls = context.settings.fingerprint.is_some()
+            && !attempt.offers_dtls_srtp()
+            && sdp.as_ref().is_some_and(has_fingerprint);
+        message.iter().for_each(|_| core.record_unusable_answer(context, &attempt, !wants_dtls));
         let turn = if error != SdpError::NoKeys {
-            let failure = AttemptFailure::Response { code: error.status().max(488), q850: Some(88) };
-            stage::abort(core, *attempt, failure, "answer cannot be used", FailoverMode::ByCause)
+            let failure = AttemptFailure::with_cause(error.status().max(488), q850::INCOMPATIBLE_DESTINATION);
+            stage::abort_attempt(core, *attempt, failure, "answer cannot be used", FailoverMode::ByCause)
         } else if wants_dtls {
             // baresip answers SDES this way when it wants DTLS-SRTP, so call it again with that.
-            (attempt.offers_handshake, attempt.is_parallel) = (true, false);
-            core.forget_paths(env);
-            stage::prepare(core, env, attempt)
+            attempt.offers_handshake = true;
+            attempt.is_parallel = false;
+            core.drop_early_dialogs(context);
+            stage::prepare_offer(core, context, attempt)
         } else {
             // Another carrier may support SRTP.
-            core.setup.unfit = Some(MediaMismatch::Called);
-            stage::abort(core, *attempt, AttemptFailure::Unfit, MediaMismatch::Called.reason(), FailoverMode::ByCause)
+            core.setup.media_mismatch = Some(MediaMismatch::Called);
+            stage::abort_attempt(
+                core,
+                *attempt,
+                AttemptFailure::Unfit,
+                MediaMismatch::Called.cdr_reason(),
+                FailoverMode::ByCause,
+            )
         };
-        self.follow(core, env, (0, None), turn)
+        self.continue_destination(core, context, (0, None), turn)
     }
 
     /// Handles a member that has no attempt left. With the last one, the group has failed.
-    fn member_failed(
+    fn on_member_failed(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         mut failed: Box<FailedAttempt>,
     ) -> DialProgress {
-        let outcomes = self.failure.into_iter().chain([(failed.failure, failed.attempt.rang)]);
-        self.failure = outcomes.min_by_key(|(failure, rang)| rank(*failure, *rang));
-        let Some(outcome) = self.failure.filter(|_| self.destinations.is_empty()) else {
-            core.fail_attempt(env, &failed.attempt, &failed.ending);
+        let outcomes = self.failure.into_iter().chain([(failed.failure, failed.attempt.has_rung)]);
+        self.failure = outcomes.min_by_key(|(failure, rang)| rank_member_failure(*failure, *rang));
+        let group_failure = if self.destinations.is_empty() { self.failure } else { None };
+        let Some(outcome) = group_failure else {
+            core.fail_attempt(context, &failed.attempt, &failed.ending);
             return DialProgress::Pending;
         };
-        (failed.failure, failed.attempt.rang) = outcome;
-        (failed.message, failed.failover) = (None, FailoverMode::ByCause);
-        self.failed(core, env, failed)
+        (failed.failure, failed.attempt.has_rung) = outcome;
+        failed.message = None;
+        failed.failover = FailoverMode::ByCause;
+        self.continue_after_failure(core, context, failed)
     }
 
     /// Calls what is left of the route, once nothing else is ringing.
-    fn failed(
+    fn continue_after_failure(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         mut failed: Box<FailedAttempt>,
     ) -> DialProgress {
-        if fail_over(core, env, &failed) {
-            *self = Self::begin(core, env).expect("the route has an attempt left");
-            core.forget_paths(env);
-            core.keep_refusal(failed.failure, failed.message.as_deref());
+        if fail_over(core, context, &failed) {
+            *self = Self::begin_next_attempt(core, context).expect("the route has an attempt left");
+            core.drop_early_dialogs(context);
+            core.store_informative_refusal(failed.failure, failed.message.as_deref());
             return DialProgress::Pending;
         }
         if failed.failover == FailoverMode::ByCause
             && let Some((failure, message)) = core.take_refusal(failed.failure)
         {
-            (failed.failure, failed.message) = (failure, Some(message));
+            failed.failure = failure;
+            failed.message = Some(message);
         }
         DialProgress::Failed(failed)
     }
 
     /// Closes the CDR rows of the current attempts.
-    pub(crate) fn close(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>, ending: &EndCause) {
-        self.attempts().for_each(|attempt| core.fail_attempt(env, attempt, ending));
+    pub(crate) fn close_attempt_rows(
+        &self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        ending: &EndCause,
+    ) {
+        self.current_attempts().for_each(|attempt| core.fail_attempt(context, attempt, ending));
     }
 
     /// Abandons the current attempts. `reason` is the Reason header of their CANCELs.
-    pub(crate) fn give_up(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>, reason: Option<&str>) {
+    pub(crate) fn abandon_attempts(
+        &self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        reason: Option<&str>,
+    ) {
         for destination in &self.destinations {
             match &destination.stage {
                 DialStage::Inquiring { .. } => {}
-                DialStage::Acquiring { attempt, .. } => core.resources.forget_acquiring(attempt.number),
-                DialStage::Anchoring { attempt, .. } => core.resources.release_egress(&mut core.out, attempt.number),
-                DialStage::Adopting(adoption) => {
-                    adoption.give_up(core, env);
-                    core.resources.release_egress(&mut core.out, adoption.attempt.number);
+                DialStage::Acquiring { attempt, .. } => core.resources.cancel_egress_request(attempt.number),
+                DialStage::Anchoring { attempt, .. } => {
+                    core.resources.release_egress(&mut core.effects, attempt.number)
                 }
-                DialStage::Trying(outgoing) => outgoing.give_up(core, env, reason),
+                DialStage::Adopting(adoption) => {
+                    adoption.end_remaining_dialogs(core, context);
+                    core.resources.release_egress(&mut core.effects, adoption.attempt.number);
+                }
+                DialStage::Trying(outgoing) => outgoing.abandon_all_invites(core, context, reason),
             }
         }
     }
 }
 
 /// Advances the route past a failed attempt. If another one is left, closes the CDR row and returns `true`.
-fn fail_over(core: &mut CommonState, env: &NodeContextWithTime<'_>, failed: &FailedAttempt) -> bool {
-    let (attempt, requester) = (&failed.attempt, failed.attempt.payer().or(core.caller.as_deref()));
+fn fail_over(core: &mut CommonState, context: &NodeContextWithTime<'_>, failed: &FailedAttempt) -> bool {
+    let attempt = &failed.attempt;
+    let requester = failed.attempt.paying_caller().or(core.caller.as_deref());
     let dialled = requester.map(|caller| caller.called.clone()).unwrap_or_default();
     match failed.failover {
-        FailoverMode::Deferred => core.put_off(attempt),
-        FailoverMode::Redirected(code) if core.has_attempt_left(env) => {
-            core.close_attempt(env, attempt, &EndCause::new(code, 0, EndedBy::Callee, "redirected"));
+        FailoverMode::Deferred => core.defer_attempt(attempt),
+        FailoverMode::Redirected(code) if core.has_attempt_left(context) => {
+            core.close_attempt(context, attempt, &EndCause::new(code, 0, EndedBy::Callee, "redirected"));
         }
-        FailoverMode::ByCause if core.reroute(env, &dialled, attempt, failed.failure) && core.has_attempt_left(env) => {
-            core.fail_attempt(env, attempt, &failed.ending);
+        FailoverMode::ByCause
+            if core.decide_failover(context, &dialled, attempt, failed.failure) && core.has_attempt_left(context) =>
+        {
+            core.fail_attempt(context, attempt, &failed.ending);
         }
         FailoverMode::Redirected(_) | FailoverMode::ByCause | FailoverMode::Never => return false,
     }
     true
 }
 
-fn begin_member(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<DialStage> {
-    Some(DialStage::begin(CallAttempt { is_parallel: true, ..core.begin_attempt(env)? }, core, env))
+fn begin_member(core: &mut CommonState, context: &NodeContextWithTime<'_>) -> Option<DialStage> {
+    Some(DialStage::begin_attempt(CallAttempt { is_parallel: true, ..core.begin_attempt(context)? }, core, context))
 }
 
 /// Runs `step` with a member's `own` route, if there is one, in place of the call's.
-fn on_route<T>(
+fn with_route<T>(
     core: &mut CommonState,
     own: &mut Option<Box<RouteProgress>>,
     step: impl FnOnce(&mut CommonState) -> T,
@@ -355,7 +393,7 @@ fn on_route<T>(
 }
 
 /// How well a member's failure describes that of its whole group; lower is better.
-fn rank(failure: AttemptFailure, rang: bool) -> u8 {
+fn rank_member_failure(failure: AttemptFailure, rang: bool) -> u8 {
     match failure.missed(rang) {
         Some(MissedCallReason::NoAnswer) => 0,
         Some(MissedCallReason::Busy) => 1,

@@ -4,7 +4,7 @@ use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::attempt::{CallAttempt, diversion_reason};
 use crate::core::caller::Caller;
-use crate::identity::asserted::{escaped, phone_mark};
+use crate::identity::asserted::{escape_user_part, user_phone_parameter};
 use crate::message::topology_hiding::TopologyHiding;
 use schema::ForwardingHeader;
 use sip::history::{self, Diversion};
@@ -13,23 +13,23 @@ use trunk::translate;
 
 /// Writes the DIDs of ours that forwarded the call, at our `host`. For a trunk with `forwarding_headers`, the
 /// forwardings in the caller's INVITE are part of the list; for any other callee they pass with the other headers.
-pub(super) fn write(
+pub(super) fn write_forwarding_headers(
     builder: &mut MessageBuilder,
     core: &CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     caller: &Caller,
     attempt: &CallAttempt,
     host: &str,
 ) {
-    let own = own(core, env, caller, attempt, host);
+    let own = own_diversions(core, context, caller, attempt, host);
     let Some(trunk) = attempt.plan.target.trunk().filter(|trunk| !trunk.forwarding_headers.is_empty()) else {
         return own.iter().for_each(|it| builder.add_pieces(Name::Diversion, &[&it.address, ";reason=", &it.reason]));
     };
     let reads = |header: ForwardingHeader| trunk.forwarding_headers.contains(&header);
     let mut all = Vec::<Diversion>::new();
     if let Some(invite) = core.setup.invite.as_deref() {
-        let hiding = TopologyHiding::of_setup(env, caller, invite, host, &attempt.callee());
-        all.extend(history::diversions(invite).into_iter().filter_map(|it| hiding.diversion(it)));
+        let hiding = TopologyHiding::of_setup(context, caller, invite, host, &attempt.callee());
+        all.extend(history::diversions(invite).into_iter().filter_map(|it| hiding.visible_diversion(it)));
         if all.is_empty() && own.is_empty() && reads(ForwardingHeader::HistoryInfo) {
             // It may record something else, such as the service number that was dialled (RFC 8119).
             hiding.copy_history(builder, invite);
@@ -42,15 +42,15 @@ pub(super) fn write(
     if reads(ForwardingHeader::HistoryInfo) && !all.is_empty() {
         // A service URN cannot carry a cause.
         let called = Some(&*attempt.called_out).filter(|called| !called.starts_with("urn:"));
-        let target = address(called.unwrap_or(&attempt.plan.called), host);
+        let target = format_address(called.unwrap_or(&attempt.plan.called), host);
         builder.add(Name::HistoryInfo, history::history_info(&all, &target).join(", "));
     }
 }
 
 /// The forwardings by our own DIDs, most recent first.
-fn own(
+fn own_diversions(
     core: &CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     caller: &Caller,
     attempt: &CallAttempt,
     host: &str,
@@ -58,18 +58,19 @@ fn own(
     // The tables do not show the cause of the latest fallback if several causes lead to one destination.
     let mut missed = core.setup.route.as_ref().and_then(|route| route.missed);
     let mut own = Vec::new();
-    for forwarder in env.view.forwarders(&caller.called, &caller.decided_destinations(), &attempt.plan) {
+    for forwarder in context.view.forwarders(&caller.called, &caller.decided_destinations(), &attempt.plan) {
         let reason = match missed.take_if(|_| forwarder.on_failure).or(forwarder.missed) {
             Some(missed) => diversion_reason(missed),
             None if forwarder.on_failure => "no-answer",
             None => "unconditional",
         };
-        let (number, notation) = (forwarder.number.to_string(), env.view.notation(attempt.plan.target.as_origin()));
-        own.push(Diversion::new(address(&translate::caller(&number, &notation), host), reason));
+        let number = forwarder.number.to_string();
+        let notation = context.view.notation(attempt.plan.target.as_origin());
+        own.push(Diversion::new(format_address(&translate::caller(&number, &notation), host), reason));
     }
     own
 }
 
-fn address(number: &str, host: &str) -> String {
-    ["<sip:", &*escaped(number), "@", host, phone_mark(number), ">"].concat()
+fn format_address(number: &str, host: &str) -> String {
+    ["<sip:", &*escape_user_part(number), "@", host, user_phone_parameter(number), ">"].concat()
 }

@@ -14,9 +14,9 @@ use sip::Message;
 use sip::sdp::{SessionDescription, resumed};
 
 /// The index of the early dialog in which the caller has been sent an offer, unless that dialog has ended.
-pub(super) fn dialog(core: &CommonState) -> Option<usize> {
+pub(super) fn dialog_with_offer(core: &CommonState) -> Option<usize> {
     let tag = core.setup.reliability.as_ref()?.offered_in.as_deref()?;
-    core.paths.iter().position(|path| path.leg(MediaSide::A).dialog.local_tag() == tag)
+    core.leg_pairs.iter().position(|path| path.leg(MediaSide::A).dialog.local_tag() == tag)
 }
 
 /// Makes the offer for the caller from a provisional `response` in the dialog `path`, if it can have one now.
@@ -26,35 +26,40 @@ pub(super) fn offer_early(
     path: usize,
     response: &Message,
 ) -> Option<Bytes> {
-    let (caller, callee) = (core.caller.as_deref()?, attempt.plan.target.trunk());
-    let is_wanted = peer::makes_offer(caller, callee) && reliability::is_wanted(caller);
-    if !is_wanted || peer::forbids_early_media(caller, callee) || dialog(core).is_some() {
+    let caller = core.caller.as_deref()?;
+    let callee = attempt.plan.target.trunk();
+    let is_wanted = peer::makes_offer(caller, callee) && reliability::is_wanted_by_caller(caller);
+    if !is_wanted || peer::forbids_early_media(caller, callee) || dialog_with_offer(core).is_some() {
         return None;
     }
     // An announcement may be one-way, but this offer also serves the conversation.
     let session = resumed(SessionDescription::from_bytes(response.sdp()?).ok()?);
-    let offer = core.media.offer(MediaSide::B, session.body()).ok()?;
+    let offer = core.media.process_offer(MediaSide::B, session.body()).ok()?;
     core.setup.reliability.get_or_insert_default().offered_in =
-        Some(core.paths[path].leg(MediaSide::A).dialog.local_tag().into());
+        Some(core.leg_pairs[path].leg(MediaSide::A).dialog.local_tag().into());
     Some(offer)
 }
 
 /// Prepares the media for the callee's `answer`, whose dialog is the only one left. Returns whether the caller has
 /// answered an offer in that dialog, so that our 2xx must not make another.
-pub(crate) fn conclude(core: &mut CommonState, env: &NodeContextWithTime<'_>, answer: &AnsweredAttempt) -> bool {
+pub(crate) fn prepare_for_answer(
+    core: &mut CommonState,
+    context: &NodeContextWithTime<'_>,
+    answer: &AnsweredAttempt,
+) -> bool {
     let has_offered = core.setup.reliability.as_ref().is_some_and(|own| own.offered_in.is_some());
     if !has_offered || answer.message.is_none() || !core.has_made_offer() {
         return false;
     }
-    if dialog(core).is_none() || core.media.open_offer().is_some() {
+    if dialog_with_offer(core).is_none() || core.media.open_offer().is_some() {
         // The keys in this answer refer to our first offer, whatever another fork has chosen from it.
         core.media.legs[MediaSide::B.index()].remote = None;
-        if let Some(offer) = core.offered(answer.attempt.client) {
-            core.media.recall(MediaSide::B, &offer);
+        if let Some(offer) = core.pending_sdp_offer(answer.attempt.client) {
+            core.media.set_last_sent_offer(MediaSide::B, &offer);
         }
         return false;
     }
     core.follow_final_sdp(answer.sdp.as_ref());
-    core.change.reinvite = Some(TransferReinvite::news(MediaSide::B, env.now.mono));
+    core.change.reinvite = Some(TransferReinvite::optional_update(MediaSide::B, context.now.mono));
     true
 }

@@ -6,7 +6,7 @@ use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
-use crate::identity::numbers::originator;
+use crate::identity::numbers::signed_caller_number;
 use crate::inquiry::ExternalQueryReply;
 use crate::note::TraceNote;
 use crate::record::Findings;
@@ -16,6 +16,7 @@ use rating::ChargeRole;
 use routing::{Attempt, View};
 use schema::{E164, Gateway, Lookup, LookupFallback, LookupResult, Name, Ported};
 use sip::uri::split_host_port;
+use sip::{q850, status};
 use trunk::caller::DisplayNamePolicy;
 
 /// The final response and CDR reason of a call that a lookup ends.
@@ -26,38 +27,43 @@ pub(crate) struct LookupRejection {
     pub(crate) reason: &'static str,
 }
 
-const LOOKUP_BLOCKED: LookupRejection = LookupRejection { code: 603, q850: 21, reason: "blocked by a lookup" };
-const LRN_BLOCKED: LookupRejection = LookupRejection { code: 403, q850: 21, reason: "LRN not allowed" };
-const LOOKUP_FAILED: LookupRejection = LookupRejection { code: 503, q850: 41, reason: "lookup failed" };
+const LOOKUP_BLOCKED: LookupRejection =
+    LookupRejection { code: status::DECLINE, q850: q850::CALL_REJECTED, reason: "blocked by a lookup" };
+const LRN_BLOCKED: LookupRejection =
+    LookupRejection { code: status::FORBIDDEN, q850: q850::CALL_REJECTED, reason: "LRN not allowed" };
+const LOOKUP_FAILED: LookupRejection =
+    LookupRejection { code: status::SERVICE_UNAVAILABLE, q850: q850::TEMPORARY_FAILURE, reason: "lookup failed" };
 
 /// The first lookup that applies to the call, has not been made, and could provide a result that is still missing. A
 /// second lookup for the same result is thereby a backup of the first. A decision comes before all others, because it
 /// may change the numbers that they ask about.
-pub(crate) fn next(core: &CommonState, env: &NodeContextWithTime<'_>, caller: &Caller) -> Option<Request> {
-    let lookups = env.view.tables().lookups();
+pub(crate) fn next_request(core: &CommonState, context: &NodeContextWithTime<'_>, caller: &Caller) -> Option<Request> {
+    let lookups = context.view.tables().lookups();
     // Providers charge per query, and a suspended account's call is rejected anyway.
-    let is_suspended = || env.view.is_suspended(caller.source.origin().account());
+    let is_suspended = || context.view.is_suspended(caller.source.to_routing_origin().account());
     if lookups.is_empty() || is_suspended() || caller.source.trunk().is_some_and(|trunk| trunk.tested().is_some()) {
         return None;
     }
-    let (called, shown) = (caller.called.parse::<E164>().ok()?, caller.number());
-    let (did, none) = (env.view.number_from(caller.source.origin(), called), Findings::default());
+    let called = caller.called.parse::<E164>().ok()?;
+    let shown = caller.presented_number();
+    let did = context.view.number_from(caller.source.to_routing_origin(), called);
+    let none = Findings::default();
     let known = caller.findings.as_deref().unwrap_or(&none);
-    if let Some(request) = decision::next_request(core, env, caller, called, known) {
+    if let Some(request) = decision::next_request(core, context, caller, called, known) {
         return Some(request);
     }
-    let account = did.map_or_else(|| Some(caller.source.account()), |did| did.account.clone());
-    let trunk = caller.source.origin().trunk().map(|trunk| &trunk.name);
+    let account = did.map_or_else(|| Some(caller.source.account_name()), |did| did.account.clone());
+    let trunk = caller.source.to_routing_origin().trunk().map(|trunk| &trunk.name);
     let applies = |row: &Lookup| row.applies_to(called, did.is_some(), trunk, account.as_ref());
     // The decided number gets its lookups as a forwarded attempt.
     let keeps_number = known.decision.as_ref().is_none_or(|decision| decision.destinations.is_empty());
     let keeps_trunks = known.decision.as_ref().is_none_or(|decision| decision.trunks.is_empty());
     let is_missing = |result: &LookupResult| match result {
-        LookupResult::Lrn => keeps_number && did.is_none() && !known.is_dipped && env.view.lrn(called).is_none(),
-        LookupResult::Name => shown.is_some() && !caller.hidden && known.caller_name.is_empty(),
+        LookupResult::Lrn => keeps_number && did.is_none() && !known.is_dipped && context.view.lrn(called).is_none(),
+        LookupResult::Name => shown.is_some() && !caller.requests_privacy && known.caller_name.is_empty(),
         LookupResult::Route => keeps_number && keeps_trunks && did.is_none() && known.route.is_empty(),
         LookupResult::Block => true,
-        LookupResult::Signature => keeps_number && lacks_signature(core, env, caller, known),
+        LookupResult::Signature => keeps_number && lacks_signature(core, context, caller, known),
         LookupResult::Decision => false,
     };
     let row =
@@ -65,52 +71,54 @@ pub(crate) fn next(core: &CommonState, env: &NodeContextWithTime<'_>, caller: &C
     Some(Request { lookup: row.clone(), called, caller: shown, description: None })
 }
 
-/// Like [`next`], for the outside number of a forwarded or transferred attempt, as if its account had dialled it.
+/// Like [`next_request`], for the outside number of a forwarded or transferred attempt, as if its account had dialled it.
 /// `payer` is the transferor.
-pub(crate) fn next_for(
+pub(crate) fn next_request_for_attempt(
     core: &CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     payer: Option<&Caller>,
     attempt: &Attempt,
 ) -> Option<Request> {
     let is_redirected = attempt.bill_to.as_ref().is_some_and(|payer| payer.role == ChargeRole::Forwarder);
-    let (caller, lookups) = (payer.or(core.caller.as_deref())?, env.view.tables().lookups());
+    let caller = payer.or(core.caller.as_deref())?;
+    let lookups = context.view.tables().lookups();
     if lookups.is_empty() {
         return None;
     }
     let is_forwarded = is_redirected || attempt.forwarded_by.is_some() || caller.decided_number().is_some();
     let is_new = attempt.plan.is_some() && (payer.is_some() || is_forwarded);
-    if !is_new || core.is_emergency() || env.view.may_be_emergency(&attempt.called) {
+    if !is_new || core.is_emergency() || context.view.may_be_emergency(&attempt.called) {
         return None;
     }
-    let (called, none) = (attempt.called.parse::<E164>().ok()?, Findings::default());
-    let known = core.setup.route.as_ref()?.findings_of(attempt).unwrap_or(&none);
-    let trunk = env.view.forwarding_trunk(attempt).or(caller.source.origin().trunk());
-    let payer = attempt.payer(&caller.source.account());
+    let called = attempt.called.parse::<E164>().ok()?;
+    let none = Findings::default();
+    let known = core.setup.route.as_ref()?.lookup_findings_for(attempt).unwrap_or(&none);
+    let trunk = context.view.forwarding_trunk(attempt).or(caller.source.to_routing_origin().trunk());
+    let payer = attempt.payer(&caller.source.account_name());
     // A number to which a carrier has redirected the attempt keeps that carrier.
-    let lacks_lrn = !known.is_dipped && env.view.lrn(called).is_none() && payer.number == attempt.called;
+    let lacks_lrn = !known.is_dipped && context.view.lrn(called).is_none() && payer.number == attempt.called;
     let is_useful = |row: &Lookup| {
         row.provides(LookupResult::Block)
             || (lacks_lrn && row.provides(LookupResult::Lrn))
-            || (row.provides(LookupResult::Signature) && lacks_signature(core, env, caller, known))
+            || (row.provides(LookupResult::Signature) && lacks_signature(core, context, caller, known))
     };
     let mut rows = lookups.values().filter(|row| is_useful(row) && !is_made(known, row));
     let row = rows.find(|row| row.applies_to(called, false, trunk.map(|trunk| &trunk.name), Some(&payer.account)))?;
-    Some(Request { lookup: row.clone(), called, caller: caller.number(), description: None })
+    Some(Request { lookup: row.clone(), called, caller: caller.presented_number(), description: None })
 }
 
 /// Whether the call has a caller ID that neither a lookup nor the caller has signed.
-fn lacks_signature(core: &CommonState, env: &NodeContextWithTime<'_>, caller: &Caller, known: &Findings) -> bool {
-    let invite =
-        core.setup.invite.as_deref().filter(|_| caller.stir.as_ref().is_some_and(|stir| !stir.origid.is_empty()));
-    let signed = invite.and_then(|invite| originator(env, &caller.source, invite));
+fn lacks_signature(core: &CommonState, context: &NodeContextWithTime<'_>, caller: &Caller, known: &Findings) -> bool {
+    let has_signature = caller.stir.as_ref().is_some_and(|stir| !stir.origid.is_empty());
+    let invite = if has_signature { core.setup.invite.as_deref() } else { None };
+    let signed = invite.and_then(|invite| signed_caller_number(context, &caller.source, invite));
     let is_signed = signed.is_some() && (signed == caller.identity.asserted || signed == caller.identity.from);
-    caller.number().is_some() && known.signatures.is_empty() && !is_signed
+    caller.presented_number().is_some() && known.signatures.is_empty() && !is_signed
 }
 
 /// The Identity values from the lookups for an attempt's number, or else from those for the dialled number.
-pub(crate) fn signatures<'a>(core: &'a CommonState, caller: &'a Caller, attempt: &Attempt) -> &'a [String] {
-    let own = core.setup.route.as_ref().and_then(|route| route.findings_of(attempt));
+pub(crate) fn looked_up_signatures<'a>(core: &'a CommonState, caller: &'a Caller, attempt: &Attempt) -> &'a [String] {
+    let own = core.setup.route.as_ref().and_then(|route| route.lookup_findings_for(attempt));
     own.or(caller.findings.as_deref()).map(|findings| findings.signatures.as_slice()).unwrap_or_default()
 }
 
@@ -129,89 +137,104 @@ fn read_outcome(reply: Option<ExternalQueryReply>) -> Outcome {
     if let Some(ExternalQueryReply::Lookup(outcome)) = reply { outcome } else { Outcome::Failed(Failure::Timeout) }
 }
 
-/// Applies the reply to a request of [`next`]; `None` is a timeout.
+/// Applies the reply to a request of [`next_request`]; `None` is a timeout.
 ///
 /// # Errors
 /// Returns the rejection if the lookup blocks the call, or has failed and is configured to reject it then.
-pub(crate) fn conclude(
+pub(crate) fn apply_reply(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     request: &Request,
     reply: Option<ExternalQueryReply>,
 ) -> Result<(), LookupRejection> {
     let Some(mut caller) = core.caller.take() else { return Ok(()) };
     if request.description.is_some() {
-        let verdict = decision::conclude(core, env, &mut caller, request, read_outcome(reply));
+        let verdict = decision::store_outcome(core, context, &mut caller, request, read_outcome(reply));
         core.caller = Some(caller);
         return verdict;
     }
-    let name = record(core, env, caller.findings.get_or_insert_default(), request, reply);
+    let name = record_outcome(core, context, caller.findings.get_or_insert_default(), request, reply);
     let caller = core.caller.insert(caller);
     name.map(|name| set_name(caller, name))
 }
 
-/// Like [`conclude`], for a request of [`next_for`]. An LRN replaces the attempt and its alternatives.
-pub(crate) fn conclude_for(
+/// Like [`apply_reply`], for a request of [`next_request_for_attempt`]. An LRN replaces the attempt and its alternatives.
+pub(crate) fn apply_reply_for_attempt(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: &mut CallAttempt,
     (request, reply): (&Request, Option<ExternalQueryReply>),
 ) -> Result<(), LookupRejection> {
-    let mut known =
-        core.setup.route.as_ref().and_then(|route| route.findings_of(&attempt.plan)).cloned().unwrap_or_default();
-    let (was_dipped, verdict) = (known.is_dipped, record(core, env, &mut known, request, reply));
-    let ported = known.lrn().filter(|_| !was_dipped).map(|lrn| Ported { number: request.called, lrn });
-    let (Some(route), Some(caller)) = (&mut core.setup.route, attempt.payer().or(core.caller.as_deref())) else {
+    let mut known = core
+        .setup
+        .route
+        .as_ref()
+        .and_then(|route| route.lookup_findings_for(&attempt.plan))
+        .cloned()
+        .unwrap_or_default();
+    let was_dipped = known.is_dipped;
+    let verdict = record_outcome(core, context, &mut known, request, reply);
+    let ported = if was_dipped { None } else { known.lrn().map(|lrn| Ported { number: request.called, lrn }) };
+    let (Some(route), Some(caller)) = (&mut core.setup.route, attempt.paying_caller().or(core.caller.as_deref()))
+    else {
         return Ok(());
     };
-    let query = gate::query(env, caller.source.origin(), &attempt.plan.called, core.rng.next());
-    let trunks: &[String] = match caller.decision() {
+    let query = gate::build_routing_query(
+        context,
+        caller.source.to_routing_origin(),
+        &attempt.plan.called,
+        core.rng.next_u64(),
+    );
+    let trunks: &[String] = match caller.lookup_decision() {
         Some(decision) if caller.decided_number() == Some(request.called) => &decision.trunks,
         Some(_) | None => &[],
     };
-    let planned =
-        verdict.and_then(|_| match ported.map(|ported| env.view.plan_ported(&query, &attempt.plan, ported, trunks)) {
+    let planned = verdict.and_then(|_| {
+        match ported.map(|ported| context.view.plan_ported(&query, &attempt.plan, ported, trunks)) {
             Some(Err(refusal)) if refusal.is_forbidden() => Err(LRN_BLOCKED),
             // A routing number without a route is ignored (RFC 4694 §5.1).
             planned => Ok(planned.and_then(Result::ok)),
-        });
-    route.looked_up = planned.is_ok().then(|| Box::new((request.called, known)));
+        }
+    });
+    route.forwarding_lookups = planned.is_ok().then(|| Box::new((request.called, known)));
     let Some(planned) = planned.transpose() else { return Ok(()) };
     route.drop_alternatives(&attempt.plan);
     planned?.attempts.into_iter().rev().for_each(|next| route.attempts.push_front(next));
-    if let Some(next) = route.next() {
+    if let Some(next) = route.take_next_attempt() {
         (attempt.plan, attempt.flags.has_others) = next;
     }
     Ok(())
 }
 
 /// Adds the outcome of a lookup to `findings` and the trace, and returns the caller's name if it has one.
-fn record(
+fn record_outcome(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     findings: &mut Findings,
     request: &Request,
     reply: Option<ExternalQueryReply>,
 ) -> Result<Option<String>, LookupRejection> {
     let outcome = read_outcome(reply);
-    let (row, mut name) = (&request.lookup, outcome.name());
+    let row = &request.lookup;
+    let mut name = outcome.name();
     let result = match outcome {
-        Outcome::Answered(answer) | Outcome::Cached(answer) => with_trunks(env.view, row, answer),
+        Outcome::Answered(answer) | Outcome::Cached(answer) => with_trunks(context.view, row, answer),
         Outcome::Failed(failure) => Err(failure),
     };
     let text = match &result {
-        Ok(answer) => format!("{name}, {}", describe(answer)),
+        Ok(answer) => format!("{name}, {}", describe_answer(answer)),
         Err(failure) => {
             name = failure.name();
             format!("failed, {failure}")
         }
     };
-    core.note(TraceNote::Found { what: format!("lookup {}: {text}", row.name).into() });
+    core.add_trace_note(TraceNote::Found { what: format!("lookup {}: {text}", row.name).into() });
     add_outcome(findings, row, name);
     match result {
         Ok(answer) if answer.is_blocked => Err(LOOKUP_BLOCKED),
         Ok(answer) => {
-            let lacks_lrn = env.view.active_number(request.called).is_none() && env.view.lrn(request.called).is_none();
+            let lacks_lrn =
+                context.view.active_number(request.called).is_none() && context.view.lrn(request.called).is_none();
             if row.provides(LookupResult::Lrn) && lacks_lrn && !findings.is_dipped && !answer.is_portability_unknown {
                 findings.set_lrn(answer.lrn);
             }
@@ -233,7 +256,8 @@ fn with_trunks(view: &View, row: &Lookup, answer: Answer) -> Result<Answer, Fail
     let mut trunks: Vec<String> = Vec::new();
     for target in &answer.route {
         let is_at = |gateway: &Gateway| {
-            let ((host, port), own) = (split_host_port(target).unwrap_or_default(), gateway.host_port());
+            let (host, port) = split_host_port(target).unwrap_or_default();
+            let own = gateway.host_port();
             host.trim_matches(['[', ']']).eq_ignore_ascii_case(own.0) && port.zip(own.1).is_none_or(|(a, b)| a == b)
         };
         let egress = |name: &Name| view.trunk(name).and_then(|trunk| trunk.egress.as_ref());
@@ -251,7 +275,7 @@ fn with_trunks(view: &View, row: &Lookup, answer: Answer) -> Result<Answer, Fail
 }
 
 /// Describes an answer for the SIP trace.
-fn describe(answer: &Answer) -> String {
+fn describe_answer(answer: &Answer) -> String {
     let parts = [
         answer.is_blocked.then(|| "blocked".to_owned()),
         answer.lrn.map(|lrn| format!("LRN {lrn}")),
@@ -265,7 +289,10 @@ fn describe(answer: &Answer) -> String {
 
 /// Stores the caller's looked-up name, unless the call has one already or the caller requests privacy.
 pub(crate) fn set_name(caller: &mut Caller, name: Option<String>) {
-    let Some(name) = name.filter(|_| !caller.hidden) else { return };
+    if caller.requests_privacy {
+        return;
+    }
+    let Some(name) = name else { return };
     let findings = caller.findings.get_or_insert_default();
     if findings.caller_name.is_empty() {
         findings.caller_name = name;

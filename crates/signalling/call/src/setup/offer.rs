@@ -12,7 +12,7 @@ use crate::core::{CommonState, peer};
 use crate::effect::{RelayPortRequest, RelayPortRequests};
 use crate::identity::source::TrunkOrUser;
 use crate::input::NextHop;
-use crate::media::{KeyExchangeProperties, Media, RelayStreamAddresses, place};
+use crate::media::{KeyExchangeProperties, Media, RelayStreamAddresses, party_media_address};
 use bytes::Bytes;
 use schema::{E164, Preconditions, Srtp};
 use sip::sdp::{SdpError, SessionDescription};
@@ -20,73 +20,96 @@ use std::sync::Arc;
 use trunk::AttemptFailure;
 
 /// Pairs an attempt whose hops are known. Returns the relay ports to request, unless the call has suitable ones.
-pub(crate) fn prepare(
+pub(crate) fn prepare_media(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: &mut CallAttempt,
 ) -> Option<RelayPortRequests> {
-    let link = KeyExchangeProperties { shakes: attempt.hops.iter().any(NextHop::is_web), ..attempt.way(env) };
+    let link = KeyExchangeProperties {
+        uses_dtls_srtp: attempt.hops.iter().any(NextHop::is_websocket),
+        ..attempt.key_exchange_properties(context)
+    };
     attempt.media = None;
-    let is_relayed = pair(core, env, attempt, core.guest(attempt.side(), Some(attempt.callee()), link))?;
+    let is_relayed = apply_party_settings(
+        core,
+        context,
+        attempt,
+        core.describe_joining_party(attempt.new_leg_side(), Some(attempt.callee()), link),
+    )?;
     if attempt.is_parallel && attempt.media.is_none() {
         attempt.media = Some(Box::new(core.media.clone()));
         // The call's own copy serves the ringback, whose keys must differ from the member's.
-        core.key_maker(env).into_iter().for_each(|maker| core.media.make_keys_by(maker));
+        core.create_key_generator(context)
+            .into_iter()
+            .for_each(|key_generator| core.media.set_key_generator(key_generator));
     }
     // New ports would invalidate the offers to the other members of a group.
-    let are_offered =
-        core.tx.clients.iter().any(|client| client.purpose == RequestPurpose::Setup && client.is_needed());
-    let hop = attempt.hops.front().filter(|_| is_relayed && !(attempt.is_parallel && are_offered))?;
+    let are_offered = core
+        .transactions
+        .clients
+        .iter()
+        .any(|client| client.purpose == RequestPurpose::Setup && client.awaits_final_response());
+    if !is_relayed || (attempt.is_parallel && are_offered) {
+        return None;
+    }
+    let hop = attempt.hops.front()?;
     // An unparsable offer is rejected when it would be forwarded. A late offer will have at least one stream.
-    let offer = standing(core, attempt).ok().flatten();
-    let (media, stays) = (attempt.media.as_deref().unwrap_or(&core.media), attempt.side().other());
-    let kept = media.hosts().filter(|_| core.setup.invite.is_none()).map(|hosts| hosts[stays.index()]);
-    let heard = core.host_of(stays).unwrap_or(hop.remote.ip());
+    let offer = standing_offer(core, attempt).ok().flatten();
+    let media = attempt.media.as_deref().unwrap_or(&core.media);
+    let stays = attempt.new_leg_side().other();
+    let kept = if core.setup.invite.is_none() {
+        media.local_media_addresses().map(|hosts| hosts[stays.index()])
+    } else {
+        None
+    };
+    let heard = core.signalling_address_of(stays).unwrap_or(hop.remote.ip());
     // The address in a placed call's offer is a placeholder.
-    let declared = offer.as_deref().filter(|_| !core.is_placed() || heard.is_unspecified());
-    let mut peers = [kept.unwrap_or_else(|| env.locals.media_peer(heard, place(heard, declared))); 2];
-    peers[attempt.side().index()] = hop.media_peer(peers[0]);
-    let ports = media.wanted(offer.map_or(1, |offer| offer.media_count()), peers);
+    let declared = if !core.is_placed_by_api() || heard.is_unspecified() { offer.as_deref() } else { None };
+    let mut peers = [kept.unwrap_or_else(|| context.locals.media_peer(heard, party_media_address(heard, declared))); 2];
+    peers[attempt.new_leg_side().index()] = hop.media_peer(peers[0]);
+    let ports = media.needed_ports(offer.map_or(1, |offer| offer.media_count()), peers);
     // Only the relay can tell whether a port is on the route to its party.
-    (core.resources.is_anchoring()
-        || env.locals.routes.is_some()
-        || !ports.iter().flatten().all(RelayPortRequest::fits))
+    (core.resources.awaits_relay_ports()
+        || context.locals.routes.is_some()
+        || !ports.iter().flatten().all(RelayPortRequest::can_keep_advertised_address))
     .then_some(ports)
 }
 
 /// Applies the settings of the party that takes an attempt. Returns whether its media goes through the relay.
-pub(super) fn pair(
+pub(super) fn apply_party_settings(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: &mut CallAttempt,
     party: MediaPairingParty<'_>,
 ) -> Option<bool> {
-    let (seed, other) = (core.rng.next(), core.opposite(party.side));
+    let seed = core.rng.next_u64();
+    let other = core.opposite_party(party.side);
     if attempt.requester.is_some() {
-        attempt.media.insert(core.media.hand_over(party.side, seed)?).anchor(ports(core));
+        attempt.media.insert(core.media.copy_for_new_leg(party.side, seed)?).set_relay_ports(current_relay_ports(core));
     } else {
-        attempt.media.as_deref_mut().unwrap_or(&mut core.media).renew_callee(seed);
+        attempt.media.as_deref_mut().unwrap_or(&mut core.media).reset_callee_leg(seed);
     }
-    let payer = attempt.payer().or(core.caller.as_deref())?;
-    let dialled = E164::dialled(&payer.called).and_then(|number| env.view.number_from(payer.source.origin(), number));
+    let payer = attempt.paying_caller().or(core.caller.as_deref())?;
+    let dialled = E164::dialled(&payer.called)
+        .and_then(|number| context.view.number_from(payer.source.to_routing_origin(), number));
     let dids = [dialled, attempt.plan.forwarded_by.as_ref()];
     let may_bypass = [&other, &party.source].into_iter().all(|party| party.as_ref().is_some_and(allows_bypass));
     let preconditions = preconditions_of(core, attempt);
     let negotiates = attempt.requester.is_none() && preconditions.is_some_and(|it| it.contains(&Preconditions::Local));
     let needs_relay = !may_bypass || attempt.is_parallel || negotiates || makes_offer(core, attempt);
     let party = MediaPairingParty { dids, needs_relay, is_emergency: attempt.flags.is_emergency, ..party };
-    let (srtp, recording) = core.pair(env, &party, attempt.media.as_deref_mut());
+    let (srtp, recording) = core.apply_media_settings_of_parties(context, &party, attempt.media.as_deref_mut());
     let has_only_answered = attempt
         .requester
         .as_ref()
-        .is_some_and(|it| core.is_placed() || it.origin.as_ref().is_some_and(|origin| origin.is_late_offer));
-    let is_relayed = needs_relay || recording.is_some() || core.resources.is_anchored();
+        .is_some_and(|it| core.is_placed_by_api() || it.origin.as_ref().is_some_and(|origin| origin.is_late_offer));
+    let is_relayed = needs_relay || recording.is_some() || core.resources.has_relay_ports();
     let media = attempt.media.as_deref_mut().unwrap_or(&mut core.media);
     media.add_recording(recording);
     media.preconditions = preconditions;
     if has_only_answered {
         // Its other codecs are unknown, so the destination need not share the one that it chose for the menu.
-        media.allow_transcoding(env);
+        media.allow_transcoding(context);
     }
     attempt.srtp = srtp;
     Some(is_relayed)
@@ -94,7 +117,8 @@ pub(super) fn pair(
 
 /// How legs A and B use preconditions if an attempt is answered; `None` if they pass end to end.
 fn preconditions_of(core: &CommonState, attempt: &CallAttempt) -> Option<[Preconditions; 2]> {
-    let (callee, stays) = (attempt.plan.target.trunk(), attempt.side().other());
+    let callee = attempt.plan.target.trunk();
+    let stays = attempt.new_leg_side().other();
     let mut legs = [callee.and_then(|trunk| trunk.preconditions).unwrap_or(Preconditions::Off); 2];
     if attempt.requester.is_some() {
         legs[stays.index()] = core.media.preconditions_in_use(stays);
@@ -118,61 +142,65 @@ pub(super) fn makes_offer(core: &CommonState, attempt: &CallAttempt) -> bool {
         && core.caller.as_ref().is_some_and(|it| peer::makes_offer(it, attempt.plan.target.trunk()))
 }
 
-fn ports(core: &CommonState) -> RelayStreamAddresses {
+fn current_relay_ports(core: &CommonState) -> RelayStreamAddresses {
     core.change.transfer.as_ref().and_then(|transfer| transfer.ports.as_ref()).unwrap_or(&core.media.ports).clone()
 }
 
 /// The offer of the party that an attempt will meet.
-pub(super) fn standing(
+pub(super) fn standing_offer(
     core: &mut CommonState,
     attempt: &CallAttempt,
 ) -> Result<Option<Arc<SessionDescription>>, SdpError> {
     match attempt.requester.as_ref().zip(attempt.media.as_ref()) {
-        Some((requester, media)) => Ok(media.waiting(requester.side.other())),
+        Some((requester, media)) => Ok(media.unanswered_offer(requester.side.other())),
         None => core.callers_offer(),
     }
 }
 
 /// Writes the offer for an attempt's first hop, if the other party has made one or the hop needs one.
-pub(crate) fn write(
+pub(crate) fn write_offer(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: &mut CallAttempt,
 ) -> Result<Option<Bytes>, AttemptFailure> {
-    let (standing, is_ours, side) = (standing(core, attempt), makes_offer(core, attempt), attempt.side());
+    let standing = standing_offer(core, attempt);
+    let is_ours = makes_offer(core, attempt);
+    let side = attempt.new_leg_side();
     let mut own = attempt.media.take();
-    own.iter_mut().for_each(|own| own.anchor(ports(core)));
+    own.iter_mut().for_each(|own| own.set_relay_ports(current_relay_ports(core)));
     let media = own.as_deref_mut().unwrap_or(&mut core.media);
-    attempt.secure_hop(env, media, side);
-    let written = match attempt.unfit(env, media.is_secured()) {
+    attempt.apply_hop_srtp_policy(context, media, side);
+    let written = match attempt.find_srtp_mismatch(context, media.may_terminate_srtp()) {
         Some(unfit) => Err((unfit, AttemptFailure::Unfit)),
-        None if is_ours => media.own_offer(attempt.flags.is_emergency).map(Some).map_err(|error| failure(media, error)),
+        None if is_ours => {
+            media.own_offer(attempt.flags.is_emergency).map(Some).map_err(|error| failure_for_sdp_error(media, error))
+        }
         None => standing
-            .and_then(|offer| offer.map(|offer| media.offer_read(side.other(), offer)).transpose())
-            .map_err(|error| failure(media, error)),
+            .and_then(|offer| offer.map(|offer| media.process_parsed_offer(side.other(), offer)).transpose())
+            .map_err(|error| failure_for_sdp_error(media, error)),
     };
-    let is_plain = media.offers_plain(side);
+    let is_plain = media.offers_plain_rtp(side);
     own.iter_mut().for_each(|own| own.omit_early_media());
     attempt.media = own;
-    let has_left = core.paths.first().is_some_and(|path| path.leg(side).gone);
+    let has_left = core.leg_pairs.first().is_some_and(|path| path.leg(side).has_hung_up);
     if has_left {
-        core.media.make_way(side);
+        core.media.allow_early_media_of_new_party(side);
     }
     if (has_left && !is_plain) || suppresses_early_media(core, attempt) {
         core.media.block_early_media();
     }
-    written.inspect_err(|(unfit, _)| core.setup.unfit = Some(*unfit)).map_err(|(_, failure)| failure)
+    written.inspect_err(|(unfit, _)| core.setup.media_mismatch = Some(*unfit)).map_err(|(_, failure)| failure)
 }
 
 /// Whether an attempt's early media is kept from the other party.
 pub(crate) fn suppresses_early_media(core: &CommonState, attempt: &CallAttempt) -> bool {
-    let caller = attempt.payer().or(core.caller.as_deref());
+    let caller = attempt.paying_caller().or(core.caller.as_deref());
     caller.is_some_and(|caller| peer::suppresses_early_media(caller, attempt.plan.target.trunk()))
 }
 
 /// The failure for an offer that cannot be written. Another trunk may support its codecs.
-fn failure(media: &Media, error: SdpError) -> (MediaMismatch, AttemptFailure) {
-    match (error, media.lacks_budget()) {
+fn failure_for_sdp_error(media: &Media, error: SdpError) -> (MediaMismatch, AttemptFailure) {
+    match (error, media.lacks_engine_budget()) {
         (SdpError::NoCommonCodec, true) => (MediaMismatch::NoBudget, AttemptFailure::Capacity),
         (SdpError::NoCommonCodec, false) => (MediaMismatch::BadSdp(error), AttemptFailure::Unfit),
         _ => (MediaMismatch::BadSdp(error), AttemptFailure::Response { code: error.status(), q850: None }),

@@ -21,7 +21,7 @@ use crate::setup::write_invite;
 use primitives::clock::{Instant, Now};
 use routing::AttemptTarget;
 use schema::Srtp;
-use sip::{Message, Method};
+use sip::{Message, Method, q850, status};
 use smallvec::SmallVec;
 use std::time::Duration;
 use trunk::AttemptFailure;
@@ -37,10 +37,10 @@ pub(crate) struct OutgoingInvite {
     /// The index of the branch that responded last.
     current: usize,
     /// The hops to call if no current branch takes the call, best first.
-    rest: GrantedHops,
+    remaining_hops: GrantedHops,
     ring_until: Instant,
     /// The absolute ringing deadline, which no response extends.
-    latest: Instant,
+    ringing_deadline: Instant,
     /// The most informative rejection so far.
     refusal: Option<HopRefusal>,
 }
@@ -55,12 +55,12 @@ struct InviteBranch {
     /// The deadline for a response other than 100 Trying.
     progress_until: Instant,
     /// The hop has sent a response other than 100 or 503.
-    heard: bool,
+    has_responded: bool,
     /// The hop has sent 100 Trying.
     is_trying: bool,
     /// The hop's earlier 480 response, kept while another key exchange is tried because it may have been a rejection of
     /// the offered SRTP keys.
-    absent: Option<Box<Message>>,
+    earlier_480: Option<Box<Message>>,
 }
 
 /// Why a hop did not take the call.
@@ -81,7 +81,7 @@ pub(crate) enum AttemptAction {
     Rings,
     /// The callee answered with a 2xx.
     Answered,
-    /// Resend the INVITE of the updated [`OutgoingInvite::attempt`] with [`OutgoingInvite::again`].
+    /// Resend the INVITE of the updated [`OutgoingInvite::attempt`] with [`OutgoingInvite::resend_invite`].
     Again,
     /// A 3xx is being followed, and the attempts to its Contacts are tried next.
     Redirected,
@@ -93,93 +93,98 @@ pub(crate) enum AttemptAction {
 
 impl InviteBranch {
     /// Creates the branch for an INVITE that was just sent, or that waits for an app to wake.
-    fn called(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: CallAttempt) -> Self {
-        if let Some(client) = core.tx.client(attempt.client) {
-            client.credentials = attempt.login.clone().or_else(|| OutgoingDigestState::of(attempt.plan.target.trunk()));
-            client.roams = attempt.hops.front().is_some_and(|hop| hop.flow.is_some());
+    fn for_sent_invite(core: &mut CommonState, context: &NodeContextWithTime<'_>, attempt: CallAttempt) -> Self {
+        if let Some(client) = core.transactions.client_by_id(attempt.client) {
+            client.credentials =
+                attempt.digest_state.clone().or_else(|| OutgoingDigestState::for_trunk(attempt.plan.target.trunk()));
+            client.is_to_registered_contact = attempt.hops.front().is_some_and(|hop| hop.flow.is_some());
         }
-        let timeouts = if core.tx.client(attempt.client).is_some() {
-            attempt.timeout(env)
+        let timeouts = if core.transactions.client_by_id(attempt.client).is_some() {
+            attempt.response_timeouts(context)
         } else {
             [PushRequest::WAKE_TIMEOUT; 2]
         };
-        let [silence, progress] = timeouts.map(|timeout| env.now.mono + timeout);
+        let [silence, progress] = timeouts.map(|timeout| context.now.mono + timeout);
         Self {
             attempt,
             silent_until: Some(silence),
             progress_until: progress,
-            heard: false,
+            has_responded: false,
             is_trying: false,
-            absent: None,
+            earlier_480: None,
         }
     }
 
     /// Selects UDP if the INVITE may have got this status only because it moved to TCP, and returns whether it did.
-    fn return_to_udp(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, code: u16) -> bool {
+    fn return_to_udp(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>, code: u16) -> bool {
         let attempt = &mut self.attempt;
-        let client = core.tx.client(attempt.client);
+        let client = core.transactions.client_by_id(attempt.client);
         let is_refused =
-            client.is_some_and(|it| it.transports.is_refused(env, &it.to, code, attempt.flags.is_emergency));
+            client.is_some_and(|it| it.transports.is_refused(context, &it.to, code, attempt.flags.is_emergency));
         if is_refused {
-            (attempt.stays_on_udp, attempt.login, attempt.credentials) = (true, None, AuthHeaders::new());
+            attempt.stays_on_udp = true;
+            attempt.digest_state = None;
+            attempt.credentials = AuthHeaders::new();
         }
         is_refused
     }
 
     /// Handles a carrier's digest challenge (RFC 3261 §22.3) and returns whether we can answer it.
-    fn authorize(&mut self, core: &mut CommonState, message: &Message) -> bool {
+    fn answer_challenge(&mut self, core: &mut CommonState, message: &Message) -> bool {
         let attempt = &mut self.attempt;
-        let seed = core.rng.next();
-        let request = core.tx.client(attempt.client).and_then(|client| client.request.clone());
-        let login = attempt.login.take().or_else(|| OutgoingDigestState::of(attempt.plan.target.trunk()));
-        let (Some(mut login), Some(request)) = (login, request) else { return false };
-        let answers = login.accept(message);
+        let seed = core.rng.next_u64();
+        let request = core.transactions.client_by_id(attempt.client).and_then(|client| client.request.clone());
+        let digest_state =
+            attempt.digest_state.take().or_else(|| OutgoingDigestState::for_trunk(attempt.plan.target.trunk()));
+        let (Some(mut digest_state), Some(request)) = (digest_state, request) else { return false };
+        let answers = digest_state.accept_challenge(message);
         if answers {
-            attempt.credentials = login.headers(Method::Invite.token(), request.uri(), seed);
+            attempt.credentials = digest_state.build_authorization_headers(Method::Invite.token(), request.uri(), seed);
         }
-        attempt.login = Some(login);
+        attempt.digest_state = Some(digest_state);
         answers
     }
 
     /// Adopts the session interval that a 422 response requests (RFC 4028 §7.3). Returns whether the response had a
     /// usable one.
-    fn lengthen(&mut self, message: &Message) -> bool {
+    fn adopt_longer_session_interval(&mut self, message: &Message) -> bool {
         let Some(session) = self.attempt.session.after_422(message) else { return false };
         self.attempt.session = session;
-        self.attempt.raised = true;
+        self.attempt.has_raised_session_interval = true;
         true
     }
 
     /// Whether an immediate 480 may be an unexplained rejection of our SDES keys: the hop requires SRTP, was offered
     /// SDES, and gave no Q.850 cause.
-    fn is_mute_on_keys(&self, message: &Message) -> bool {
+    fn has_not_explained_key_rejection(&self, message: &Message) -> bool {
         let attempt = &self.attempt;
-        attempt.srtp == Srtp::Required && !attempt.shakes() && message.q850().is_none()
+        attempt.srtp == Srtp::Required && !attempt.offers_dtls_srtp() && message.q850().is_none()
     }
 
     /// Selects the next SRTP key exchange to offer after the hop rejected the last one, and returns whether one is
     /// left. A hop that accepts only SRTP rejects keys on plain RTP (RFC 8643 §4), so it is offered mandatory SDES. If
     /// it rejects that too, it may want DTLS-SRTP. A hop that rejects DTLS-SRTP is offered its configured policy.
-    fn insist(&mut self, env: &NodeContextWithTime<'_>) -> bool {
-        let may_shake = env.settings.fingerprint.is_some();
+    fn select_next_key_exchange(&mut self, context: &NodeContextWithTime<'_>) -> bool {
+        let may_shake = context.settings.fingerprint.is_some();
         let attempt = &mut self.attempt;
         // Asterisk takes only the exact profile that it is configured for: SAVPF with `use_avpf`, otherwise SAVP.
         if attempt.offers_handshake && !std::mem::replace(&mut attempt.refuses_feedback, true) {
             return true;
         }
-        if may_shake && attempt.shakes() {
+        if may_shake && attempt.offers_dtls_srtp() {
             let was_last = std::mem::take(&mut attempt.offers_handshake);
             attempt.is_plain = true;
             return !was_last;
         }
         // No keys were offered if they must not be sent over this transport.
-        let may_offer = env.settings.key_secret.is_some() && !attempt.way(env).is_read;
-        if may_offer && attempt.srtp == Srtp::Optional && !attempt.insists {
-            attempt.insists = true;
+        let may_offer = context.settings.key_secret.is_some() && !attempt.key_exchange_properties(context).is_read;
+        if may_offer && attempt.srtp == Srtp::Optional && !attempt.was_optional_srtp_rejected {
+            attempt.was_optional_srtp_rejected = true;
             return true;
         }
         // A carrier for which SRTP is optional has rejected something else.
-        let wants_keys = attempt.srtp == Srtp::Required || (attempt.insists && attempt.is_registered());
+        let wants_keys =
+            attempt.srtp == Srtp::Required || (attempt.was_optional_srtp_rejected && attempt.is_registered());
         attempt.offers_handshake = may_shake && wants_keys && !attempt.is_plain;
         attempt.offers_handshake
     }
@@ -187,12 +192,16 @@ impl InviteBranch {
 
 impl CallAttempt {
     /// Switches the attempt to another hop and resets the per-hop state.
-    fn turn_to(&mut self, hop: GrantedHops) {
+    fn switch_to_hop(&mut self, hop: GrantedHops) {
         self.hops = hop;
-        self.login = None;
+        self.digest_state = None;
         self.credentials = AuthHeaders::new();
-        (self.raised, self.insists, self.offers_handshake, self.is_plain) = (false, false, false, false);
-        (self.refuses_feedback, self.stays_on_udp) = (false, false);
+        self.has_raised_session_interval = false;
+        self.was_optional_srtp_rejected = false;
+        self.offers_handshake = false;
+        self.is_plain = false;
+        self.refuses_feedback = false;
+        self.stays_on_udp = false;
     }
 
     /// Whether the attempt goes to registered contacts.
@@ -201,23 +210,23 @@ impl CallAttempt {
     }
 
     /// The maximum ringing time. The last route to an emergency service is not given up while its caller is queued.
-    fn ring_time(&self, env: &NodeContextWithTime<'_>) -> Duration {
-        let is_queued = self.flags.is_emergency && !self.flags.has_others && self.rang;
-        let most = if is_queued { env.settings.max_call } else { env.settings.max_ring };
+    fn ring_time(&self, context: &NodeContextWithTime<'_>) -> Duration {
+        let is_queued = self.flags.is_emergency && !self.flags.has_others && self.has_rung;
+        let most = if is_queued { context.settings.max_call } else { context.settings.max_ring };
         self.plan.ring_seconds.map_or(most, |seconds| most.min(Duration::from_secs(seconds.into())))
     }
 }
 
 impl OutgoingInvite {
     /// Starts tracking an attempt whose INVITE to the first hop was just sent.
-    pub(crate) fn new(core: &mut CommonState, env: &NodeContextWithTime<'_>, mut attempt: CallAttempt) -> Self {
+    pub(crate) fn new(core: &mut CommonState, context: &NodeContextWithTime<'_>, mut attempt: CallAttempt) -> Self {
         core.count_attempt(&mut attempt);
-        let rest = attempt.hops.split_rest();
-        let ring_until = env.now.mono + attempt.ring_time(env);
-        let branches = SmallVec::from_iter([InviteBranch::called(core, env, attempt)]);
-        let latest = env.now.mono + env.settings.max_call;
-        let mut outgoing = Self { branches, current: 0, rest, ring_until, latest, refusal: None };
-        outgoing.call_beside(core, env);
+        let remaining_hops = attempt.hops.take_hops_after_first();
+        let ring_until = context.now.mono + attempt.ring_time(context);
+        let branches = SmallVec::from_iter([InviteBranch::for_sent_invite(core, context, attempt)]);
+        let ringing_deadline = context.now.mono + context.settings.max_call;
+        let mut outgoing = Self { branches, current: 0, remaining_hops, ring_until, ringing_deadline, refusal: None };
+        outgoing.fork_to_further_hops(core, context);
         outgoing
     }
 
@@ -238,19 +247,19 @@ impl OutgoingInvite {
 
     /// Records `now` as the time of first ringing in every branch, because the attempt rings as soon as one branch
     /// does.
-    pub(crate) fn rings(&mut self, now: Now) {
+    pub(crate) fn note_ringing(&mut self, now: Now) {
         for branch in &mut self.branches {
             branch.attempt.ringing.get_or_insert(now);
         }
     }
 
     /// The attempt's next hops that have not been sent an INVITE yet.
-    pub(crate) const fn rest(&self) -> &GrantedHops {
-        &self.rest
+    pub(crate) const fn remaining_hops(&self) -> &GrantedHops {
+        &self.remaining_hops
     }
 
     /// Whether a client transaction is one of this attempt's INVITEs.
-    pub(crate) fn awaits(&self, client: u32) -> bool {
+    pub(crate) fn has_transaction(&self, client: u32) -> bool {
         self.attempt_of(client).is_some()
     }
 
@@ -260,36 +269,37 @@ impl OutgoingInvite {
     }
 
     /// Sends the INVITE in parallel to all remaining registered contacts with the same q-value as the current one.
-    fn call_beside(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-        if self.rest.is_empty() || !self.attempt().is_registered() {
+    fn fork_to_further_hops(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+        if self.remaining_hops.is_empty() || !self.attempt().is_registered() {
             return;
         }
         let first = self.attempt().clone();
         let q = first.hops.front().map(|hop| hop.q);
-        while let Some(hop) = self.rest.take_first_if(|hop| Some(hop.q) == q) {
+        while let Some(hop) = self.remaining_hops.take_first_if(|hop| Some(hop.q) == q) {
             let mut attempt = first.clone();
-            attempt.turn_to(hop);
-            if write_invite::invite(core, env, &mut attempt).is_ok() {
-                self.branches.push(InviteBranch::called(core, env, attempt));
+            attempt.switch_to_hop(hop);
+            if write_invite::send_or_wake(core, context, &mut attempt).is_ok() {
+                self.branches.push(InviteBranch::for_sent_invite(core, context, attempt));
             }
         }
     }
 
     /// Sends a new INVITE for the current branch, as requested by [`AttemptAction::Again`]: for example with
     /// credentials, or to the next hop.
-    pub(crate) fn again(
+    pub(crate) fn resend_invite(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
     ) -> Result<(), AttemptFailure> {
         let mut attempt = self.attempt().clone();
-        core.forget_fork(env, attempt.client);
-        attempt.seq += 1;
-        write_invite::invite(core, env, &mut attempt)?;
-        self.ring_until = env.now.mono + attempt.ring_time(env);
-        let absent = self.branches[self.current].absent.take();
-        self.branches[self.current] = InviteBranch { absent, ..InviteBranch::called(core, env, attempt) };
-        self.call_beside(core, env);
+        core.forget_fork(context, attempt.client);
+        attempt.invite_cseq += 1;
+        write_invite::send_or_wake(core, context, &mut attempt)?;
+        self.ring_until = context.now.mono + attempt.ring_time(context);
+        let earlier_480 = self.branches[self.current].earlier_480.take();
+        self.branches[self.current] =
+            InviteBranch { earlier_480, ..InviteBranch::for_sent_invite(core, context, attempt) };
+        self.fork_to_further_hops(core, context);
         Ok(())
     }
 
@@ -297,108 +307,122 @@ impl OutgoingInvite {
     pub(crate) fn on_response(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         client: u32,
         message: &Message,
     ) -> AttemptAction {
-        if self.turn(client).is_none() {
+        if self.select_branch(client).is_none() {
             return AttemptAction::Wait;
         }
         let code = message.code().unwrap_or(0);
         let branch = &mut self.branches[self.current];
         // A 100 shows that the hop is alive, not that the call is progressing.
-        branch.silent_until = branch.silent_until.filter(|_| code == 100).map(|_| branch.progress_until);
-        branch.is_trying |= code == 100;
-        let is_first = !branch.heard;
-        if is_first && code > 100 && code != 503 {
-            branch.heard = true;
-            report(core, &branch.attempt, GatewayOutcome::Alive);
+        let awaits_progress = branch.silent_until.is_some() && code == status::TRYING;
+        branch.silent_until = if awaits_progress { Some(branch.progress_until) } else { None };
+        branch.is_trying |= code == status::TRYING;
+        let is_first = !branch.has_responded;
+        if is_first && code > status::TRYING && code != status::SERVICE_UNAVAILABLE {
+            branch.has_responded = true;
+            report_gateway_outcome(core, &branch.attempt, GatewayOutcome::Alive);
         }
         // The hop rejects DTLS-SRTP too, so its earlier 480 was genuine.
-        let absent = branch.absent.take_if(|_| matches!(code, 415 | 488 | 606));
+        let absent = if status::rejects_media(code) { branch.earlier_480.take() } else { None };
         let (message, code) = absent.as_deref().map_or((message, code), |first| (first, first.code().unwrap_or(code)));
         match code {
-            100 => AttemptAction::Wait,
+            status::TRYING => AttemptAction::Wait,
             101..200 => {
-                self.heard(env, code == 180 || message.has_sdp());
+                self.on_provisional_response(context, code == status::RINGING || message.has_sdp());
                 AttemptAction::Rings
             }
             200..300 => {
-                self.leave_others(core, env, Some(CANCEL_REASON_COMPLETED_ELSEWHERE));
+                self.abandon_other_branches(core, context, Some(CANCEL_REASON_COMPLETED_ELSEWHERE));
                 AttemptAction::Answered
             }
-            300..=399 => self.on_redirection(core, env, message),
-            401 | 407 if branch.authorize(core, message) => AttemptAction::Again,
-            400..500 if is_first && branch.return_to_udp(core, env, code) => AttemptAction::Again,
-            422 if !branch.attempt.raised && branch.lengthen(message) => AttemptAction::Again,
-            415 if branch.attempt.has_isup => {
+            300..=399 => self.on_redirection(core, context, message),
+            status::UNAUTHORIZED | status::PROXY_AUTHENTICATION_REQUIRED if branch.answer_challenge(core, message) => {
+                AttemptAction::Again
+            }
+            400..500 if is_first && branch.return_to_udp(core, context, code) => AttemptAction::Again,
+            status::SESSION_INTERVAL_TOO_SMALL
+                if !branch.attempt.has_raised_session_interval && branch.adopt_longer_session_interval(message) =>
+            {
+                AttemptAction::Again
+            }
+            status::UNSUPPORTED_MEDIA_TYPE if branch.attempt.has_isup => {
                 branch.attempt.refuses_isup = true;
                 AttemptAction::Again
             }
-            415 | 488 | 606 if branch.insist(env) => AttemptAction::Again,
+            _ if status::rejects_media(code) && branch.select_next_key_exchange(context) => AttemptAction::Again,
             // This is how PJSIP rejects SDES when it wants DTLS-SRTP.
-            480 if is_first && branch.is_mute_on_keys(message) && branch.insist(env) => {
-                branch.absent = Some(Box::new(message.clone()));
+            status::TEMPORARILY_UNAVAILABLE
+                if is_first
+                    && branch.has_not_explained_key_rejection(message)
+                    && branch.select_next_key_exchange(context) =>
+            {
+                branch.earlier_480 = Some(Box::new(message.clone()));
                 AttemptAction::Again
             }
             // Another carrier may support SRTP.
-            415 | 488 | 606 if branch.attempt.srtp == Srtp::Required => {
-                core.setup.unfit = Some(MediaMismatch::Called);
+            _ if status::rejects_media(code) && branch.attempt.srtp == Srtp::Required => {
+                core.setup.media_mismatch = Some(MediaMismatch::Called);
                 let message = Some(Box::new(message.clone()));
-                self.on_refusal(core, env, HopRefusal { failure: AttemptFailure::Unfit, message })
+                self.on_refusal(core, context, HopRefusal { failure: AttemptFailure::Unfit, message })
             }
             _ => {
-                if code == 503 {
-                    report(core, &branch.attempt, GatewayOutcome::Unavailable(message.retry_after()));
+                if code == status::SERVICE_UNAVAILABLE {
+                    report_gateway_outcome(core, &branch.attempt, GatewayOutcome::Unavailable(message.retry_after()));
                 }
                 // The gateway's health depends on what it really sent.
                 let mapped = trunk_rules::received_failure(core, &branch.attempt, message);
-                self.on_refusal(core, env, HopRefusal::of(mapped.as_ref().unwrap_or(message)))
+                self.on_refusal(core, context, HopRefusal::from_response(mapped.as_ref().unwrap_or(message)))
             }
         }
     }
 
     /// Handles a provisional response other than 100. Each one restarts the ringing timer, for example for a call queue
     /// that responds once a minute (RFC 3261 §16.7 step 2). A DID's own ringing time is a total and is not restarted.
-    fn heard(&mut self, env: &NodeContextWithTime<'_>, rang: bool) {
+    fn on_provisional_response(&mut self, context: &NodeContextWithTime<'_>, rang: bool) {
         if rang {
-            self.branches.iter_mut().for_each(|branch| branch.attempt.rang = true);
+            self.branches.iter_mut().for_each(|branch| branch.attempt.has_rung = true);
         }
         if self.attempt().plan.ring_seconds.is_none() {
-            self.ring_until = (env.now.mono + self.attempt().ring_time(env)).min(self.latest);
+            self.ring_until = (context.now.mono + self.attempt().ring_time(context)).min(self.ringing_deadline);
         }
     }
 
     fn on_redirection(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         message: &Message,
     ) -> AttemptAction {
-        match redirect::follow(core, env, self.attempt(), message) {
+        match redirect::follow_redirect(core, context, self.attempt(), message) {
             // Call forwarding takes precedence over the SIP user's other ringing phones.
             RedirectOutcome::Yes => {
-                self.leave_others(core, env, None);
-                core.resources.release_egress(&mut core.out, self.attempt().number);
+                self.abandon_other_branches(core, context, None);
+                core.resources.release_egress(&mut core.effects, self.attempt().number);
                 AttemptAction::Redirected
             }
-            RedirectOutcome::No => self.on_refusal(core, env, HopRefusal::of(message)),
+            RedirectOutcome::No => self.on_refusal(core, context, HopRefusal::from_response(message)),
             // The 3xx is not passed on: the caller would follow it to the number that was just refused.
             RedirectOutcome::Refused(failure) => {
-                let step = self.on_refusal(core, env, HopRefusal { failure, message: None });
+                let step = self.on_refusal(core, context, HopRefusal { failure, message: None });
                 let is_over = matches!(step, AttemptAction::Failed(last, _) if last == failure);
                 if is_over { AttemptAction::Failed(failure, "redirect target not allowed") } else { step }
             }
             RedirectOutcome::Loop => {
                 // Exchange routing error: this carrier cannot complete the call, but another may.
-                let failure = AttemptFailure::Response { code: message.code().unwrap_or(302), q850: Some(25) };
-                self.on_refusal(core, env, HopRefusal { failure, message: Some(Box::new(message.clone())) })
+                let failure = AttemptFailure::with_cause(
+                    message.code().unwrap_or(status::MOVED_TEMPORARILY),
+                    q850::EXCHANGE_ROUTING_ERROR,
+                );
+                self.on_refusal(core, context, HopRefusal { failure, message: Some(Box::new(message.clone())) })
             }
         }
     }
 
     /// Selects the branch of this INVITE as the current one, and returns its attempt.
-    pub(super) fn turn(&mut self, client: u32) -> Option<&mut CallAttempt> {
+    pub(super) fn select_branch(&mut self, client: u32) -> Option<&mut CallAttempt> {
         self.current = self.branches.iter().position(|branch| branch.attempt.client == client)?;
         Some(&mut self.branches[self.current].attempt)
     }
@@ -407,7 +431,7 @@ impl OutgoingInvite {
     fn on_refusal(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         refusal: HopRefusal,
     ) -> AttemptAction {
         let is_registered = self.attempt().is_registered();
@@ -418,32 +442,32 @@ impl OutgoingInvite {
         if self.branches.len() > 1 && !is_final {
             let gone = self.branches.remove(self.current);
             self.current = 0;
-            core.forget_fork(env, gone.attempt.client);
+            core.forget_fork(context, gone.attempt.client);
             return AttemptAction::Wait;
         }
         // RFC 3261 §16.7 step 5: a 6xx ends all branches.
-        self.leave_others(core, env, None);
+        self.abandon_other_branches(core, context, None);
         let Some(HopRefusal { failure, message }) = &self.refusal else { return AttemptAction::Wait };
         let attempt = &self.branches[self.current].attempt;
         // Another contact of the SIP user may be reachable, but busy and declined are the user's own responses.
-        let is_personal = matches!(failure.code(), 486 | 487 | 600..=699);
+        let is_personal = matches!(failure.code(), status::BUSY_HERE | status::REQUEST_TERMINATED | 600..=699);
         let goes_on = attempt.flags.is_emergency
             || message.is_none()
             || (is_registered && !is_personal)
             // One of the carrier's gateways is overloaded; the callee is not busy.
-            || failure.reroutes(&[503], attempt.rang);
-        if let Some(hop) = self.rest.take_first_if(|_| goes_on) {
+            || failure.reroutes(&[status::SERVICE_UNAVAILABLE], attempt.has_rung);
+        if let Some(hop) = self.remaining_hops.take_first_if(|_| goes_on) {
             let branch = &mut self.branches[self.current];
-            branch.attempt.turn_to(hop);
+            branch.attempt.switch_to_hop(hop);
             // The stored 480 belongs to the previous hop.
-            branch.absent = None;
+            branch.earlier_480 = None;
             return AttemptAction::Again;
         }
         // An abandoned INVITE that may still be answered keeps the channel until it completes.
         let number = attempt.number;
-        let client = core.tx.client(attempt.client);
+        let client = core.transactions.client_by_id(attempt.client);
         if client.is_none_or(|client| client.purpose != RequestPurpose::Abandoned || client.attempt != number) {
-            core.resources.release_egress(&mut core.out, number);
+            core.resources.release_egress(&mut core.effects, number);
         }
         match message {
             Some(_) => AttemptAction::Refused(*failure),
@@ -460,9 +484,9 @@ impl OutgoingInvite {
     }
 
     /// Handles the app that has registered at `hop` after the push `id`.
-    pub(crate) fn on_woken(&mut self, id: u32, hop: NextHop) -> AttemptAction {
-        let Some(attempt) = self.turn(id) else { return AttemptAction::Wait };
-        attempt.hops.relocate(hop);
+    pub(crate) fn on_app_woken(&mut self, id: u32, hop: NextHop) -> AttemptAction {
+        let Some(attempt) = self.select_branch(id) else { return AttemptAction::Wait };
+        attempt.hops.replace_first_hop(hop);
         AttemptAction::Again
     }
 
@@ -470,11 +494,11 @@ impl OutgoingInvite {
     pub(crate) fn on_lost(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         client: u32,
         loss: NoResponseCause,
     ) -> AttemptAction {
-        if self.turn(client).is_none() {
+        if self.select_branch(client).is_none() {
             return AttemptAction::Wait;
         }
         let (outcome, failure) = match loss {
@@ -484,44 +508,47 @@ impl OutgoingInvite {
                 (GatewayOutcome::Tls(fault), AttemptFailure::Tls(fault.reason()))
             }
         };
-        report(core, self.attempt(), outcome);
-        self.on_silence(core, env, failure)
+        report_gateway_outcome(core, self.attempt(), outcome);
+        self.on_response_timeout(core, context, failure)
     }
 
     /// Handles a lack of response from the current hop. An unresponsive phone counts as unregistered, because neither
     /// the switch nor a carrier is down.
-    fn on_silence(
+    fn on_response_timeout(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         failure: AttemptFailure,
     ) -> AttemptAction {
         let failure = if self.attempt().is_registered() { AttemptFailure::Absent } else { failure };
-        self.on_refusal(core, env, HopRefusal { failure, message: None })
+        self.on_refusal(core, context, HopRefusal { failure, message: None })
     }
 
     /// Processes expired timers.
-    pub(crate) fn on_timer(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> AttemptAction {
-        let now = env.now.mono;
+    pub(crate) fn on_timer(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> AttemptAction {
+        let now = context.now.mono;
         let is_silent = |branch: &InviteBranch| branch.silent_until.is_some_and(|until| now >= until);
         if let Some(at) = self.branches.iter().position(is_silent) {
             self.current = at;
             // A gateway that has sent 100 Trying is alive, however slow this destination is.
-            report(
+            report_gateway_outcome(
                 core,
                 self.attempt(),
                 if self.branches[at].is_trying { GatewayOutcome::Alive } else { GatewayOutcome::Timeout },
             );
             // Keep the INVITE as abandoned, to handle a late answer. The attempt keeps its channel if another hop
             // remains.
-            let goes_on = self.branches.len() > 1 || !self.rest.is_empty();
-            leave(core, env, self.attempt(), goes_on, None);
-            return self.on_silence(core, env, AttemptFailure::Timeout);
+            let goes_on = self.branches.len() > 1 || !self.remaining_hops.is_empty();
+            abandon_current_invite(core, context, self.attempt(), goes_on, None);
+            return self.on_response_timeout(core, context, AttemptFailure::Timeout);
         }
         if now >= self.ring_until {
-            self.give_up(core, env, Some("Q.850;cause=19"));
-            if self.attempt().rang || self.attempt().is_registered() {
-                return AttemptAction::Failed(AttemptFailure::Response { code: 480, q850: Some(19) }, "no answer");
+            self.abandon_all_invites(core, context, Some("Q.850;cause=19"));
+            if self.attempt().has_rung || self.attempt().is_registered() {
+                return AttemptAction::Failed(
+                    AttemptFailure::with_cause(status::TEMPORARILY_UNAVAILABLE, q850::NO_ANSWER),
+                    "no answer",
+                );
             }
             return AttemptAction::Failed(AttemptFailure::Timeout, AttemptFailure::Timeout.reject().reason);
         }
@@ -529,40 +556,50 @@ impl OutgoingInvite {
     }
 
     /// Abandons all INVITEs of the attempt. Unlike after a timeout of the carrier, a late answer may be charged.
-    pub(crate) fn give_up(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>, reason: Option<&str>) {
+    pub(crate) fn abandon_all_invites(
+        &self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        reason: Option<&str>,
+    ) {
         let current = self.attempt().client;
         for attempt in self.branches.iter().map(|branch| &branch.attempt) {
-            leave(core, env, attempt, attempt.client != current, reason);
+            abandon_current_invite(core, context, attempt, attempt.client != current, reason);
         }
-        if let Some(abandoned) = core.tx.client(current).and_then(|client| client.abandoned.as_mut()) {
+        if let Some(abandoned) = core.transactions.client_by_id(current).and_then(|client| client.abandoned.as_mut()) {
             abandoned.holds_credit = self.attempt().has_late_payer();
         }
     }
 
     /// Abandons all INVITEs, because another phone has picked the call up. The attempt keeps its channel.
-    pub(crate) fn picked_up(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-        self.branches
-            .iter()
-            .for_each(|branch| leave(core, env, &branch.attempt, true, Some(CANCEL_REASON_COMPLETED_ELSEWHERE)));
+    pub(crate) fn on_picked_up(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+        self.branches.iter().for_each(|branch| {
+            abandon_current_invite(core, context, &branch.attempt, true, Some(CANCEL_REASON_COMPLETED_ELSEWHERE))
+        });
     }
 
     /// Abandons all branches except the current one.
-    fn leave_others(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, reason: Option<&str>) {
+    fn abandon_other_branches(
+        &mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        reason: Option<&str>,
+    ) {
         let current = std::mem::take(&mut self.current);
         self.branches.swap(0, current);
         for branch in self.branches.drain(1..) {
-            core.forget_fork(env, branch.attempt.client);
-            leave(core, env, &branch.attempt, true, reason);
+            core.forget_fork(context, branch.attempt.client);
+            abandon_current_invite(core, context, &branch.attempt, true, reason);
         }
     }
 }
 
 impl HopRefusal {
-    fn of(message: &Message) -> Self {
+    fn from_response(message: &Message) -> Self {
         // A block holds at every gateway, whatever cause a network on the way has added.
-        let q850 = message.q850().filter(|_| !super::blocking::is_blocked(message));
+        let q850 = if super::blocking::is_blocked(message) { None } else { message.q850() };
         let q850 = q850.and_then(|cause| u8::try_from(cause).ok());
-        let failure = AttemptFailure::Response { code: message.code().unwrap_or(500), q850 };
+        let failure = AttemptFailure::Response { code: message.code().unwrap_or(status::SERVER_INTERNAL_ERROR), q850 };
         Self { failure, message: Some(Box::new(message.clone())) }
     }
 
@@ -570,11 +607,11 @@ impl HopRefusal {
     const fn rank(&self) -> u8 {
         match self.failure.code() {
             600.. => 0,
-            486 => 1,
+            status::BUSY_HERE => 1,
             // The same phone was reached by another route.
-            482 => 5,
-            408 | 500..=599 => 4,
-            480 => 3,
+            status::LOOP_DETECTED => 5,
+            status::REQUEST_TIMEOUT | 500..=599 => 4,
+            status::TEMPORARILY_UNAVAILABLE => 3,
             _ => 2,
         }
     }
@@ -582,30 +619,30 @@ impl HopRefusal {
 
 /// Abandons the attempt's current INVITE. With `keeps_channel`, the attempt's egress channel is not released when that
 /// INVITE ends.
-fn leave(
+fn abandon_current_invite(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: &CallAttempt,
     keeps_channel: bool,
     reason: Option<&str>,
 ) {
-    if let Some(client) = core.tx.client(attempt.client) {
+    if let Some(client) = core.transactions.client_by_id(attempt.client) {
         if keeps_channel {
             client.attempt = 0;
         }
-        if attempt.egress().is_some_and(|egress| egress.buy_deck.is_some()) {
+        if attempt.egress_settings().is_some_and(|egress| egress.buy_deck.is_some()) {
             client.abandoned = Some(Box::new(AbandonedAttempt { attempt: attempt.clone(), holds_credit: false }));
         }
     } else if !keeps_channel {
-        core.resources.release_egress(&mut core.out, attempt.number);
+        core.resources.release_egress(&mut core.effects, attempt.number);
     }
-    abandoned_invite::give_up(core, env, attempt.client, reason);
+    abandoned_invite::abandon_invite(core, context, attempt.client, reason);
 }
 
 /// Reports a request's outcome for gateway health tracking.
-fn report(core: &mut CommonState, attempt: &CallAttempt, outcome: GatewayOutcome) {
+fn report_gateway_outcome(core: &mut CommonState, attempt: &CallAttempt, outcome: GatewayOutcome) {
     let gateway = attempt.hops.front().and_then(|hop| hop.gateway.clone());
     if let (Some(trunk), Some(gateway)) = (attempt.plan.target.trunk(), gateway) {
-        core.out.push_back(Effect::Outcome { trunk: trunk.name.clone(), gateway, outcome });
+        core.effects.push_back(Effect::Outcome { trunk: trunk.name.clone(), gateway, outcome });
     }
 }

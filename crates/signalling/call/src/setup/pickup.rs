@@ -4,7 +4,7 @@
 
 use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
-use crate::core::encryption::link_of;
+use crate::core::encryption::key_exchange_properties_of;
 use crate::core::event::IncomingRequest;
 use crate::core::pairing::MediaPairingParty;
 use crate::core::{CommonState, reliability};
@@ -14,28 +14,38 @@ use sip::sdp::SessionDescription;
 
 /// Answers `attempt` with the sender of an authorised `request`. `None`, with the call unchanged, if the parties cannot
 /// exchange media.
-pub(super) fn answer(
+pub(super) fn answer_attempt(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: &CallAttempt,
     request: &IncomingRequest,
 ) -> Option<AnsweredAttempt> {
-    let (leg, flow) = (core.change.replacement.take()?.leg, core.tx.server(request.server)?.to);
-    let mut sdp = request.message.sdp().filter(|_| core.resources.is_anchored())?;
+    let leg = core.change.replacement.take()?.leg;
+    let flow = core.transactions.server_by_id(request.server)?.to;
+    if !core.resources.has_relay_ports() {
+        return None;
+    }
+    let mut sdp = request.message.sdp()?;
     let own = SessionDescription::from_bytes(sdp.clone()).ok()?;
     let mut attempt =
         CallAttempt { client: request.server, media: Some(Box::new(core.media.clone())), ..attempt.clone() };
-    let party = core.guest(request.side, leg.guest.as_deref().cloned(), link_of(env, Some(&own), &flow));
-    offer::pair(
+    let party = core.describe_joining_party(
+        request.side,
+        leg.joined_party.as_deref().cloned(),
+        key_exchange_properties_of(context, Some(&own), &flow),
+    );
+    offer::apply_party_settings(
         core,
-        env,
+        context,
         &mut attempt,
         MediaPairingParty { offer: Some(&own), needs_own_keys: reliability::has_offer(core), ..party },
     )?;
-    match offer::standing(core, &attempt).ok()? {
-        Some(standing) => sdp = attempt.media.as_mut()?.cross(request.side, &own, standing).ok()?,
+    match offer::standing_offer(core, &attempt).ok()? {
+        Some(standing) => {
+            sdp = attempt.media.as_mut()?.answer_from_standing_offer(request.side, &own, standing).ok()?
+        }
         // The caller gets the offer in our 200, and answers it in its ACK.
-        None => drop(attempt.media.clone()?.offer(request.side, &sdp).ok()?),
+        None => drop(attempt.media.clone()?.process_offer(request.side, &sdp).ok()?),
     }
-    AnsweredAttempt::of_leg(core, env, &attempt, leg, sdp)
+    AnsweredAttempt::of_uninvited_party(core, context, &attempt, leg, sdp)
 }

@@ -22,20 +22,24 @@ use std::borrow::Cow;
 use trunk::translate;
 
 /// Stores the portability parameters or the porting prefix of a trusted caller's INVITE.
-pub(crate) fn read_invite(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+pub(crate) fn read_invite(core: &mut CommonState, context: &NodeContextWithTime<'_>) {
     let (Some(caller), Some(invite)) = (core.caller.as_deref_mut(), &core.setup.invite) else { return };
     let uri = Some(invite.uri()).filter(|uri| uri.contains(';')).and_then(Uri::parse);
     let is_plain = caller.called_in.trim_start_matches('+') == caller.called.trim_start_matches('+');
-    let prefixed =
-        if is_plain { None } else { translate::porting_prefix(env.view, caller.source.origin(), &caller.called_in) };
+    let prefixed = if is_plain {
+        None
+    } else {
+        translate::porting_prefix(context.view, caller.source.to_routing_origin(), &caller.called_in)
+    };
     if uri.is_none() && prefixed.is_none() {
         return;
     }
     let Ok(number) = caller.called.parse() else { return };
     let given = uri.and_then(|uri| Portability::of_uri(number, &uri).ok()).unwrap_or_default();
     let lrn = given.lrn.or(prefixed.map(|ported| ported.lrn));
-    let is_blocked = |lrn| env.view.blocks_routing_number(caller.source.origin(), &Ported { number, lrn }.global());
-    if (given.is_dipped || lrn.is_some()) && gate::trusts_rn(env, &caller.source) && !lrn.is_some_and(is_blocked) {
+    let is_blocked =
+        |lrn| context.view.blocks_routing_number(caller.source.to_routing_origin(), &Ported { number, lrn }.global());
+    if (given.is_dipped || lrn.is_some()) && gate::trusts_rn(context, &caller.source) && !lrn.is_some_and(is_blocked) {
         let findings = caller.findings.get_or_insert_default();
         findings.set_lrn(lrn);
         // The caller's parameters can be passed on unless a prefix adds to them.
@@ -50,7 +54,7 @@ pub(crate) fn read_invite(core: &mut CommonState, env: &NodeContextWithTime<'_>)
 /// Fails if the call may not be placed to that routing number. No attempt remains then.
 pub(crate) fn read_redirect(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: &CallAttempt,
     response: &Message,
     is_followed: bool,
@@ -67,9 +71,9 @@ pub(crate) fn read_redirect(
     if !is_trusted || !is_as_dialled || attempt.plan.plan.is_none() {
         return Ok(());
     }
-    let notation = env.view.notation(attempt.plan.target.as_origin());
+    let notation = context.view.notation(attempt.plan.target.as_origin());
     let number = |uri: &Uri<'_>| translate::shown(&uri.number()?, &notation)?.parse::<E164>().ok();
-    let shown = caller.number();
+    let shown = caller.presented_number();
     let name = lookup::redirect::asserted_name(response, |uri| shown.is_some() && number(uri) == shown);
     lookups::set_name(caller, name.ok().flatten());
     let contacts = response.values(Name::Contact).filter_map(NameAddr::parse);
@@ -84,13 +88,15 @@ pub(crate) fn read_redirect(
     let followed = route.attempts.pop_front();
     route.attempts.clear();
     route.put_off = 0;
-    core.out.push_back(Effect::Note(TraceNote::Found { what: format!("trunk {}: LRN {lrn}", trunk.name).into() }));
+    core.effects.push_back(Effect::Note(TraceNote::Found { what: format!("trunk {}: LRN {lrn}", trunk.name).into() }));
     // If the same trunk is in the new route, it gets the number as it wrote it.
     let as_redirected = |next: Attempt| match &followed {
         Some(followed) if followed.target.same(&next.target) => next.with_parameters_of(&followed.called),
         Some(_) | None => next,
     };
-    route.attempts.extend(gate::plan(env, caller, core.rng.next())?.attempts.into_iter().map(as_redirected));
+    route
+        .attempts
+        .extend(gate::plan_route(context, caller, core.rng.next_u64())?.attempts.into_iter().map(as_redirected));
     Ok(())
 }
 
@@ -103,11 +109,11 @@ pub(crate) fn add_parameters(caller: &Caller, attempt: &Attempt, parameters: &mu
     {
         return;
     }
-    *parameters = dipped(caller.ported().filter(|ported| is_domestic_lrn(*ported)), parameters);
+    *parameters = dipped_parameters(caller.ported_number().filter(|ported| is_domestic_lrn(*ported)), parameters);
 }
 
 /// The parameters of a number that has been looked up, followed by those of `parameters` that have another subject.
-fn dipped(ported: Option<Ported>, parameters: &str) -> String {
+fn dipped_parameters(ported: Option<Ported>, parameters: &str) -> String {
     let rn = ported.map(|ported| {
         let global = ported.global();
         // In global form, a decimal network code would be taken for an LRN.
@@ -127,42 +133,43 @@ fn without_portability(parameters: &str) -> String {
 
 /// Like [`add_parameters`], for a forwarded or transferred number.
 pub(crate) fn add_looked_up(core: &CommonState, attempt: &mut CallAttempt) {
-    let known = core.setup.route.as_ref().and_then(|route| route.findings_of(&attempt.plan));
-    if known.is_some_and(|known| known.is_dipped) && attempt.ported.is_empty() {
-        attempt.ported = dipped(attempt.lrn().and(attempt.plan.ported), "").into();
+    let known = core.setup.route.as_ref().and_then(|route| route.lookup_findings_for(&attempt.plan));
+    if known.is_some_and(|known| known.is_dipped) && attempt.portability_parameters.is_empty() {
+        attempt.portability_parameters = dipped_parameters(attempt.lrn().and(attempt.plan.ported), "").into();
     }
 }
 
 /// The number and parameters of an attempt's Request-URI. The routing number in `known`, or else that in the tables, is
 /// written as the peer wants it.
-pub(crate) fn addressed<'a>(
-    env: &NodeContextWithTime<'_>,
+pub(crate) fn request_uri_number<'a>(
+    context: &NodeContextWithTime<'_>,
     attempt: &'a CallAttempt,
     known: &'a str,
     porting: Porting,
 ) -> (Cow<'a, str>, Cow<'a, str>) {
     let number = || attempt.plan.called.split(';').next()?.parse::<E164>().ok();
-    let (called, mut parameters) = (Cow::Borrowed(&*attempt.called_out), Cow::Borrowed(known));
-    if !env.view.tables().ported().is_empty()
+    let called = Cow::Borrowed(&*attempt.called_out);
+    let mut parameters = Cow::Borrowed(known);
+    if !context.view.tables().ported().is_empty()
         && attempt.plan.plan.is_some()
         && !Params::new(known).has("rn")
-        && let Some(ported) = number().and_then(|number| Some(Ported { number, lrn: env.view.lrn(number)? }))
+        && let Some(ported) = number().and_then(|number| Some(Ported { number, lrn: context.view.lrn(number)? }))
         && is_domestic_lrn(ported)
     {
-        parameters = dipped(Some(ported), known).into();
+        parameters = dipped_parameters(Some(ported), known).into();
     }
     let called = match porting {
         Porting::Parameter => return (called, parameters),
         Porting::Omitted => called,
         Porting::Prefix => {
-            number().and_then(|number| prefixed(&called, number, &parameters)).map_or(called, Cow::Owned)
+            number().and_then(|number| with_routing_prefix(&called, number, &parameters)).map_or(called, Cow::Owned)
         }
     };
     (called, without_portability(&parameters).into())
 }
 
 /// `number`, as it is `written` for a peer, with the routing number in its `parameters` as a prefix.
-fn prefixed(written: &str, number: E164, parameters: &str) -> Option<String> {
+fn with_routing_prefix(written: &str, number: E164, parameters: &str) -> Option<String> {
     let lrn = Portability::of_uri(number, &Uri::parse(&format!("tel:{number}{parameters}"))?).ok()?.lrn?;
     translate::with_porting_prefix(written, Ported { number, lrn })
 }

@@ -11,7 +11,7 @@ use crate::dialog::{at_relay, local, offers};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::setup::{fork, offer, provisional};
 use sip::sdp::preconditions::are_unmet;
-use sip::{Message, Method, Name};
+use sip::{Message, Method, Name, status};
 use std::time::Duration;
 
 /// The longest wait of a callee's 2xx for the caller's reservation. The callee hears silence meanwhile.
@@ -27,13 +27,13 @@ pub(crate) fn is_report(core: &CommonState, request: &IncomingRequest) -> bool {
 }
 
 /// Answers such a request. If it also changes the session, the callee gets a re-INVITE once it has answered.
-pub(crate) fn answer_report(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
+pub(crate) fn answer_report(core: &mut CommonState, context: &NodeContextWithTime<'_>, request: &IncomingRequest) {
     if request.message.method() == Method::Prack {
-        local::answer_prack(core, env, request);
-    } else if offers::admit(core, env, request) {
+        local::answer_prack(core, context, request);
+    } else if offers::begin_exchange(core, context, request) {
         match at_relay::answer_offer(core, request) {
-            Ok(answer) => local::respond(core, env, request, None, Some(answer), None),
-            Err(error) => core.refuse_description(env, request.server, error),
+            Ok(answer) => local::send_response(core, context, request, None, Some(answer), None),
+            Err(error) => core.reject_unacceptable_sdp(context, request.server, error),
         }
     }
     if !is_reserving(core) {
@@ -42,37 +42,40 @@ pub(crate) fn answer_report(core: &mut CommonState, env: &NodeContextWithTime<'_
 }
 
 fn is_reserving(core: &CommonState) -> bool {
-    core.media.received(MediaSide::A).is_some_and(|sdp| are_unmet(&sdp))
+    core.media.last_received_description(MediaSide::A).is_some_and(|sdp| are_unmet(&sdp))
 }
 
 /// Makes the callee's `answer` wait if the caller has not reserved its resources yet. The caller needs the SDP answer
 /// for that, and gets it in a 183 unless it has it already.
 pub(crate) fn delay_answer(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: &CallAttempt,
     answer: &Message,
 ) -> Option<()> {
-    core.caller.as_deref().filter(|caller| reliability::is_wanted(caller))?;
+    core.caller.as_deref().filter(|caller| reliability::is_wanted_by_caller(caller))?;
     let first = core.callers_offer().ok()?.filter(|offer| are_unmet(offer))?;
-    let path = fork::path_of(core, env, attempt, answer)?;
-    if core.paths[path].early.is_none() || offer::suppresses_early_media(core, attempt) {
-        let body = core.paths[path].sdp_after(answer).or_else(|| core.paths[path].early.clone())?;
-        core.media.reopen(MediaSide::A, first);
-        if !core.paths[path].has_early_update {
-            core.recall_offer(env, attempt);
+    let path = fork::path_of(core, context, attempt, answer)?;
+    if core.leg_pairs[path].early_sdp.is_none() || offer::suppresses_early_media(core, attempt) {
+        let body = core.leg_pairs[path]
+            .callee_sdp_after_response(answer)
+            .or_else(|| core.leg_pairs[path].early_sdp.clone())?;
+        core.media.reopen_offer(MediaSide::A, first);
+        if !core.leg_pairs[path].has_early_update {
+            core.restore_offer_of_attempt(context, attempt);
         }
-        let sdp = core.media.answer(&mut core.out, MediaSide::B, &body, true, false).ok()?;
+        let sdp = core.media.process_answer(&mut core.effects, MediaSide::B, &body, true, false).ok()?;
         provisional::note_sdp_to_caller(core, path, true);
-        let path = &mut core.paths[path];
-        (path.early, path.is_announced) = (Some(body), true);
+        let path = &mut core.leg_pairs[path];
+        path.early_sdp = Some(body);
+        path.is_announced = true;
         let tag = path.leg(MediaSide::A).dialog.local_tag().to_owned();
-        core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
-        reliability::send(core, env, (183, b""), (&tag, true), |reply| {
+        core.effects.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
+        reliability::send_provisional_response(core, context, (status::SESSION_PROGRESS, b""), (&tag, true), |reply| {
             reply.header(Name::Require, peer::OPTION_PRECONDITION).finish_with("application/sdp", &sdp)
         });
     }
     core.setup.reliability.as_mut()?.reserves_until =
-        is_reserving(core).then_some(env.now.mono + MAX_PRECONDITION_WAIT);
+        is_reserving(core).then_some(context.now.mono + MAX_PRECONDITION_WAIT);
     Some(())
 }

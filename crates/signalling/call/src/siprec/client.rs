@@ -11,11 +11,11 @@ use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::dialog::{abandoned_invite, ack};
 use crate::effect::siprec::{SiprecFailure, SiprecRequest};
 use crate::effect::{CheckpointKind, Effect, GatewayOutcome, MediaSide};
-use crate::message::topology_hiding::home;
+use crate::message::topology_hiding::own_host_name;
 use crate::setup::write_invite::flow_to;
 use bytes::Bytes;
 use schema::Egress;
-use sip::{Flow, Message, MessageBuilder, Method, Name, recording};
+use sip::{Flow, Message, MessageBuilder, Method, Name, recording, status};
 use std::time::Duration;
 
 /// The methods that a recorder may send.
@@ -25,168 +25,190 @@ const SIPREC_GLARE_RETRY_DELAY: Duration = Duration::from_millis(2_100);
 
 impl SiprecSession {
     /// Our Contact, with the feature tag of a recording client (RFC 7866 §6.1.1).
-    pub(super) fn contact(&self, core: &CommonState, env: &NodeContextWithTime<'_>, flow: &Flow) -> String {
-        core.contact_as(env, flow, false, Some(&self.trunk)) + ";+sip.src"
+    pub(super) fn build_contact(&self, core: &CommonState, context: &NodeContextWithTime<'_>, flow: &Flow) -> String {
+        core.build_contact(context, flow, false, Some(&self.trunk)) + ";+sip.src"
     }
 
     /// Sends the current SDP and metadata, in the dialog or to the next hop.
-    pub(super) fn invite(
+    pub(super) fn send_invite(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
     ) -> Result<(), SiprecFailure> {
-        let number = core.number();
-        let (mut invite, flow) = match self.within(core, env, Method::Invite, number) {
+        let number = core.allocate_transaction_number();
+        let (mut invite, flow) = match self.begin_dialog_request(core, context, Method::Invite, number) {
             Some(request) => request,
-            None => self.initial(core, env, number).ok_or(SiprecFailure::Unreachable)?,
+            None => self.begin_initial_invite(core, context, number).ok_or(SiprecFailure::Unreachable)?,
         };
-        invite.add(Name::Contact, self.contact(core, env, &flow));
+        invite.add(Name::Contact, self.build_contact(core, context, &flow));
         invite.add(Name::Require, "siprec");
         invite.add(Name::Allow, SIPREC_ALLOWED_METHODS);
-        let sdp = self.streams.as_ref().ok_or(SiprecFailure::Media)?.offer(&mut self.origin, self.is_paused);
-        let body = recording::body(&sdp, &self.participants.metadata(core.id));
+        let sdp = self.streams.as_ref().ok_or(SiprecFailure::Media)?.write_offer(&mut self.origin, self.is_paused);
+        let body = recording::body(&sdp, &self.participants.build_metadata(core.id));
         let bytes = invite.finish_with(recording::SIPREC_BODY_CONTENT_TYPE, body.as_bytes());
         self.is_outdated = false;
-        self.begin(core, env, (Method::Invite, number), flow, bytes);
+        self.start_transaction(core, context, (Method::Invite, number), flow, bytes);
         Ok(())
     }
 
     /// Checks that the recorder still has the session.
-    pub(super) fn probe(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Result<(), SiprecFailure> {
-        let number = core.number();
-        let (options, flow) = self.within(core, env, Method::Options, number).ok_or(SiprecFailure::Unreachable)?;
-        self.begin(core, env, (Method::Options, number), flow, options.finish());
+    pub(super) fn send_probe(
+        &mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+    ) -> Result<(), SiprecFailure> {
+        let number = core.allocate_transaction_number();
+        let (options, flow) =
+            self.begin_dialog_request(core, context, Method::Options, number).ok_or(SiprecFailure::Unreachable)?;
+        self.start_transaction(core, context, (Method::Options, number), flow, options.finish());
         Ok(())
     }
 
     /// Ends the pending request, the dialog and the streams.
-    pub(super) fn hang_up(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+    pub(super) fn hang_up(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
         if let SiprecWait::Response(client) = self.awaited
-            && let Some(pending) = core.tx.client(client).filter(|client| client.is_needed())
+            && let Some(pending) =
+                core.transactions.client_by_id(client).filter(|client| client.awaits_final_response())
         {
             if pending.method == Method::Invite {
-                abandoned_invite::give_up(core, env, client, None);
+                abandoned_invite::abandon_invite(core, context, client, None);
             } else {
-                pending.abandon();
+                pending.end_after_transport_failure();
             }
         }
-        let number = core.number();
-        if let Some((bye, flow)) = self.within(core, env, Method::Bye, number) {
-            self.begin(core, env, (Method::Bye, number), flow, bye.finish());
+        let number = core.allocate_transaction_number();
+        if let Some((bye, flow)) = self.begin_dialog_request(core, context, Method::Bye, number) {
+            self.start_transaction(core, context, (Method::Bye, number), flow, bye.finish());
         }
-        (self.leg, self.answer) = (None, None);
+        self.leg = None;
+        self.answer = None;
         if self.streams.take().is_some() {
-            self.ask(core, SiprecRequest::Close);
+            self.request_from_relay(core, SiprecRequest::Close);
         }
     }
 
     /// Begins the INVITE that creates a dialog with the next hop.
-    fn initial(
+    fn begin_initial_invite(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         number: u32,
     ) -> Option<(MessageBuilder, Flow)> {
         let hop = self.hops.front()?;
-        let flow = flow_to(env, Some(&self.trunk), hop)?;
-        let (uri, tag) = (format!("sip:srs@{}", hop.host), core.tag(MediaSide::B));
-        let mut invite = hop.request(Method::Invite, &uri, core.via(env, &flow, number), env.settings.max_forwards);
-        invite.add(Name::From, format_args!("<sip:src@{}>;tag={tag}", home(env, &flow, Some(&self.trunk))));
+        let flow = flow_to(context, Some(&self.trunk), hop)?;
+        let uri = format!("sip:srs@{}", hop.host);
+        let tag = core.generate_tag(MediaSide::B);
+        let mut invite = hop.begin_request(
+            Method::Invite,
+            &uri,
+            core.build_via(context, &flow, number),
+            context.settings.max_forwards,
+        );
+        invite
+            .add(Name::From, format_args!("<sip:src@{}>;tag={tag}", own_host_name(context, &flow, Some(&self.trunk))));
         invite.add(Name::To, format_args!("<{uri}>"));
-        invite.add(Name::CallId, format_args!("{:016x}{:016x}", core.rng.next(), core.rng.next()));
+        invite.add(Name::CallId, format_args!("{:016x}{:016x}", core.rng.next_u64(), core.rng.next_u64()));
         invite.add_cseq(1, Method::Invite.token());
-        CommonState::sign(env, &mut invite, Name::UserAgent);
-        self.origin = SdpOrigin { id: core.rng.next() as u32, version: 0 };
+        CommonState::add_product_header(context, &mut invite, Name::UserAgent);
+        self.origin = SdpOrigin { id: core.rng.next_u64() as u32, version: 0 };
         Some((invite, flow))
     }
 
     /// Begins a request in the dialog, if there is one.
-    fn within(
+    fn begin_dialog_request(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         method: Method,
         number: u32,
     ) -> Option<(MessageBuilder, Flow)> {
         let leg = self.leg.as_mut()?;
         let reserved = leg.dialog.ceiling();
-        let mut request = leg.dialog.request(method, core.via(env, &leg.flow, number), None, env.settings.max_forwards);
-        CommonState::sign(env, &mut request, Name::UserAgent);
+        let mut request =
+            leg.dialog.request(method, core.build_via(context, &leg.flow, number), None, context.settings.max_forwards);
+        CommonState::add_product_header(context, &mut request, Name::UserAgent);
         // A node that takes over must use higher CSeq numbers and SDP versions than this one.
         if method != Method::Bye && leg.dialog.ceiling() != reserved {
-            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+            core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         Some((request, leg.flow))
     }
 
-    fn begin(
+    fn start_transaction(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         (method, number): (Method, u32),
         to: Flow,
         bytes: Bytes,
     ) {
-        let mut client = ClientTransaction::new(env, number, method, MediaSide::B, to, bytes.clone());
+        let mut client = ClientTransaction::new(context, number, method, MediaSide::B, to, bytes.clone());
         client.purpose = RequestPurpose::Siprec;
-        client.transports = RequestTransportHistory::new(env, Some(&self.trunk), &to, &bytes, false);
-        client.credentials = OutgoingDigestState::of(Some(&self.trunk));
+        client.transports = RequestTransportHistory::new(context, Some(&self.trunk), &to, &bytes, false);
+        client.credentials = OutgoingDigestState::for_trunk(Some(&self.trunk));
         // A node without a lease holds back in-dialog requests, and all that follows them. A probe changes nothing at
         // the recorder, so it must not block the call.
-        client.outline.is_within = self.leg.is_some() && method != Method::Options;
-        core.begin(client, bytes);
+        client.summary.is_within = self.leg.is_some() && method != Method::Options;
+        core.start_client_transaction(client, bytes);
         self.awaited = SiprecWait::Response(number);
-        self.wait(env, |egress| egress.timeout_seconds);
+        self.set_request_deadline(context, |egress| egress.timeout_seconds);
     }
 
     /// Sets the deadline of the pending request to one of the trunk's timeouts.
-    fn wait(&mut self, env: &NodeContextWithTime<'_>, timeout: fn(&Egress) -> u32) {
+    fn set_request_deadline(&mut self, context: &NodeContextWithTime<'_>, timeout: fn(&Egress) -> u32) {
         let seconds = self.trunk.egress.as_ref().map_or(Egress::DEFAULT_TIMEOUT_SECONDS, timeout);
-        self.due = env.now.mono + Duration::from_secs(seconds.into());
+        self.due = context.now.mono + Duration::from_secs(seconds.into());
     }
 
     pub(super) fn on_response(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         client: u32,
         response: &Message,
     ) {
-        let (code, now) = (response.code().unwrap_or(0), env.now.mono);
+        let code = response.code().unwrap_or(0);
+        let now = context.now.mono;
         if code < 200 {
-            return self.wait(env, |egress| egress.progress_seconds);
+            return self.set_request_deadline(context, |egress| egress.progress_seconds);
         }
-        self.report_gateway(core, if code == 503 { GatewayOutcome::Unavailable(None) } else { GatewayOutcome::Alive });
+        self.report_gateway(
+            core,
+            if code == status::SERVICE_UNAVAILABLE { GatewayOutcome::Unavailable(None) } else { GatewayOutcome::Alive },
+        );
         self.awaited = SiprecWait::Time;
         self.due = if self.is_outdated { now } else { now + SIPREC_OPTIONS_INTERVAL };
         let result = match (response.method() == Method::Invite, code) {
-            (true, 200..300) => self.on_accepted(core, env, client, response),
-            (true, 491) if self.leg.is_some() => {
-                (self.is_outdated, self.due) = (true, now + SIPREC_GLARE_RETRY_DELAY);
+            (true, 200..300) => self.on_accepted(core, context, client, response),
+            (true, status::REQUEST_PENDING) if self.leg.is_some() => {
+                self.is_outdated = true;
+                self.due = now + SIPREC_GLARE_RETRY_DELAY;
                 Ok(())
             }
             // Only these responses to a probe mean that the dialog is gone (RFC 3261 §12.2.1.2).
-            (true, _) | (false, 408 | 481) => Err(SiprecFailure::Rejected(code)),
+            (true, _) | (false, status::REQUEST_TIMEOUT | status::CALL_DOES_NOT_EXIST) => {
+                Err(SiprecFailure::Rejected(code))
+            }
             (false, _) => {
                 self.failures = 0;
                 Ok(())
             }
         };
         if let Err(failure) = result {
-            self.fail(core, env, failure);
+            self.end_and_schedule_retry(core, context, failure);
         }
     }
 
     pub(super) fn on_lost(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         client: u32,
         loss: NoResponseCause,
     ) {
         // Retransmitting to a silent recorder would keep the call from being moved off a draining node.
-        if let Some(silent) = core.tx.client(client).filter(|client| client.is_calling()) {
-            silent.abandon();
+        if let Some(silent) = core.transactions.client_by_id(client).filter(|client| client.is_calling()) {
+            silent.end_after_transport_failure();
         }
         let (outcome, failure) = match loss {
             NoResponseCause::Timeout => (GatewayOutcome::Timeout, SiprecFailure::Timeout),
@@ -195,13 +217,13 @@ impl SiprecSession {
             }
         };
         self.report_gateway(core, outcome);
-        self.fail(core, env, failure);
+        self.end_and_schedule_retry(core, context, failure);
     }
 
     /// Reports the outcome of an initial INVITE, so that other calls try a working gateway first.
     fn report_gateway(&self, core: &mut CommonState, outcome: GatewayOutcome) {
         if let Some(gateway) = self.hops.front().and_then(|hop| hop.gateway.clone()) {
-            core.out.push_back(Effect::Outcome { trunk: self.trunk.name.clone(), gateway, outcome });
+            core.effects.push_back(Effect::Outcome { trunk: self.trunk.name.clone(), gateway, outcome });
         }
     }
 
@@ -209,25 +231,25 @@ impl SiprecSession {
     fn on_accepted(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         client: u32,
         response: &Message,
     ) -> Result<(), SiprecFailure> {
         let is_new = self.leg.is_none();
-        let leg = self.leg.take().or_else(|| core.called_leg(env, client, response));
+        let leg = self.leg.take().or_else(|| core.create_called_leg(context, client, response));
         let leg = self.leg.insert(leg.ok_or(SiprecFailure::Unreachable)?);
-        leg.refresh(response, env.locals);
-        ack::acknowledge_on(core, env, client, leg);
-        let targets = self.accept(response).ok_or(SiprecFailure::Media)?;
+        leg.refresh_remote_target(response, context.locals);
+        ack::acknowledge_on(core, context, client, leg);
+        let targets = self.read_accepted_streams(response).ok_or(SiprecFailure::Media)?;
         if core.media.is_recorder_required(&self.trunk.name) && targets.iter().any(Option::is_none) {
             return Err(SiprecFailure::Media);
         }
         self.hops.clear();
-        self.aim(core, &targets);
+        self.apply_recorder_stream_targets(core, &targets);
         if is_new {
-            self.ask(core, SiprecRequest::Report { failure: None });
+            self.request_from_relay(core, SiprecRequest::Report { failure: None });
         }
-        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+        core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         Ok(())
     }
 }

@@ -7,14 +7,14 @@ use crate::core::siprec::{SiprecSession, SiprecWait};
 use crate::effect::MediaSide;
 use crate::effect::siprec::SiprecFailure;
 use primitives::clock::Instant;
-use sip::{Flow, Message, Method, Name, recording};
+use sip::{Flow, Message, Method, Name, recording, status};
 use std::sync::Arc;
 
 impl SiprecSession {
     pub(super) fn on_request(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         request: &Arc<Message>,
         flow: &Flow,
     ) {
@@ -22,68 +22,80 @@ impl SiprecSession {
         let method = request.method();
         if method == Method::Ack {
             let is_awaited = self.answer.take_if(|answer| answer.machine.acknowledge(cseq.number)).is_some();
-            if let Some(accepted) = self.accept(request).filter(|_| is_awaited) {
-                self.aim(core, &accepted);
+            if let Some(accepted) = self.read_accepted_streams(request)
+                && is_awaited
+            {
+                self.apply_recorder_stream_targets(core, &accepted);
             }
             return;
         }
-        let result = leg.dialog.accept(cseq).map(|()| leg.hear(request, flow, env.locals));
-        let result = result.map_err(|reject| reject.code).and_then(|()| self.serve(core, env, request));
-        let (code, sdp) = result.map_or_else(|code| (code, String::new()), |sdp| (200, sdp));
-        let server = core.serve(env, MediaSide::B, flow, request);
-        let Some(mut reply) = core.reply_as(server, code, b"", "") else { return };
+        let result = leg.dialog.accept(cseq).map(|()| leg.update_from_request(request, flow, context.locals));
+        let result = result.map_err(|reject| reject.code).and_then(|()| self.execute_request(core, context, request));
+        let (code, sdp) = result.map_or_else(|code| (code, String::new()), |sdp| (status::OK, sdp));
+        let server = core.create_server_transaction(context, MediaSide::B, flow, request);
+        let Some(mut reply) = core.begin_response(server, code, b"", "") else { return };
         reply.add(Name::Allow, SIPREC_ALLOWED_METHODS);
-        if code == 200 && matches!(method, Method::Invite | Method::Update) {
-            reply.add(Name::Contact, self.contact(core, env, flow));
+        if code == status::OK && matches!(method, Method::Invite | Method::Update) {
+            reply.add(Name::Contact, self.build_contact(core, context, flow));
         }
         let bytes = reply.finish_with("application/sdp", sdp.as_bytes());
-        core.respond_as_is(env, server, code, bytes.clone());
-        if code == 200 && method == Method::Invite {
-            self.answer = core.tx.server(server).and_then(|sent| sent.await_ack(env, bytes, cseq.number, None));
-        } else if code == 200 && method == Method::Bye {
+        core.send_response_without_rules(context, server, code, bytes.clone());
+        if code == status::OK && method == Method::Invite {
+            self.answer = core
+                .transactions
+                .server_by_id(server)
+                .and_then(|sent| sent.await_ack(context, bytes, cseq.number, None));
+        } else if code == status::OK && method == Method::Bye {
             self.leg = None;
-            self.fail(core, env, SiprecFailure::Ended);
+            self.end_and_schedule_retry(core, context, SiprecFailure::Ended);
         }
     }
 
     /// Carries out a request, and returns the SDP for its 200, which may be empty, or the status that rejects it.
-    fn serve(
+    fn execute_request(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         request: &Message,
     ) -> Result<String, u16> {
         let method = request.method();
         if !matches!(method, Method::Invite | Method::Update) {
-            return if matches!(method, Method::Bye | Method::Options) { Ok(String::new()) } else { Err(405) };
+            return if matches!(method, Method::Bye | Method::Options) {
+                Ok(String::new())
+            } else {
+                Err(status::METHOD_NOT_ALLOWED)
+            };
         }
         if request.get(Name::ContentType).is_some_and(|kind| kind.starts_with(recording::SIPREC_METADATA_REQUEST_TYPE))
         {
-            self.outdate(env.now.mono);
+            self.schedule_reinvite(context.now.mono);
         }
         if method == Method::Update && !request.has_sdp() {
             return Ok(String::new());
         }
         let is_offering = match self.awaited {
             SiprecWait::Response(client) => {
-                core.tx.client(client).is_some_and(|client| client.method == Method::Invite)
+                core.transactions.client_by_id(client).is_some_and(|client| client.method == Method::Invite)
             }
             SiprecWait::Ports => true,
             SiprecWait::Time | SiprecWait::Hops => false,
         };
-        let streams = self.streams.as_ref().filter(|_| !is_offering).ok_or(491_u16)?;
-        if !request.has_sdp() {
-            return Ok(streams.offer(&mut self.origin, self.is_paused));
+        if is_offering {
+            return Err(status::REQUEST_PENDING);
         }
-        let accepted = self.accept(request).ok_or(488_u16)?;
-        self.aim(core, &accepted);
-        Ok(streams.answer(&mut self.origin, self.is_paused, &accepted))
+        let streams = self.streams.as_ref().ok_or(status::REQUEST_PENDING)?;
+        if !request.has_sdp() {
+            return Ok(streams.write_offer(&mut self.origin, self.is_paused));
+        }
+        let accepted = self.read_accepted_streams(request).ok_or(status::NOT_ACCEPTABLE_HERE)?;
+        self.apply_recorder_stream_targets(core, &accepted);
+        Ok(streams.write_answer(&mut self.origin, self.is_paused, &accepted))
     }
 
     /// Retransmits our 2xx when due. If its ACK never arrives, the next probe decides whether the session is alive.
-    pub(super) fn repeat_answer(&mut self, core: &mut CommonState, now: Instant) {
+    pub(super) fn retransmit_answer(&mut self, core: &mut CommonState, now: Instant) {
         let Some(answer) = &mut self.answer else { return };
-        core.perform(answer.machine.handle_timeout(now), answer.outline, answer.to);
+        core.execute_transaction_action(answer.machine.handle_timeout(now), answer.summary, answer.to);
         self.answer.take_if(|answer| answer.machine.is_over());
     }
 }

@@ -11,16 +11,16 @@ use sip::dialog::TAKEOVER_CSEQ_GAP;
 impl StoredSiprec {
     pub(crate) fn of_call(core: &CommonState) -> Option<Box<Self>> {
         let (first, others) = core.siprec.as_ref()?.split_first()?;
-        Some(Box::new(Self { others: others.iter().map(Self::of).collect(), ..Self::of(first) }))
+        Some(Box::new(Self { others: others.iter().map(Self::from_session).collect(), ..Self::from_session(first) }))
     }
 
-    pub(crate) fn restore_all(mut self, env: &NodeContextWithTime<'_>) -> SiprecSessions {
+    pub(crate) fn restore_all(mut self, context: &NodeContextWithTime<'_>) -> SiprecSessions {
         let others = std::mem::take(&mut self.others);
-        Some(Box::new([self].into_iter().chain(others).map(|stored| stored.restore(env)).collect()))
+        Some(Box::new([self].into_iter().chain(others).map(|stored| stored.to_session(context)).collect()))
     }
 
-    fn of(session: &SiprecSession) -> Self {
-        let encoded = |leg: &Leg| postcard::to_allocvec(&(&leg.dialog, leg.flow, leg.pinned)).ok();
+    fn from_session(session: &SiprecSession) -> Self {
+        let encoded = |leg: &Leg| postcard::to_allocvec(&(&leg.dialog, leg.flow, leg.is_behind_nat)).ok();
         Self {
             recorder: session.trunk.name.to_string(),
             participants: Some(session.participants.clone()),
@@ -31,21 +31,21 @@ impl StoredSiprec {
         }
     }
 
-    fn restore(self, env: &NodeContextWithTime<'_>) -> SiprecSession {
+    fn to_session(self, context: &NodeContextWithTime<'_>) -> SiprecSession {
         SiprecSession {
-            leg: self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok()).map(Leg::of_dialog),
+            leg: self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok()).map(Leg::from_dialog),
             origin: SdpOrigin { id: self.sdp_id, version: self.sdp_version },
-            ..SiprecSession::new(env, &self.recorder, self.participants.unwrap_or_default())
+            ..SiprecSession::new(context, &self.recorder, self.participants.unwrap_or_default())
         }
     }
 }
 
 /// Skips the numbers that the call's previous node may have used in the session, and sends its requests from this node.
-pub(crate) fn take_over(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+pub(crate) fn take_over(core: &mut CommonState, context: &NodeContextWithTime<'_>) {
     each_session(core, |session, core| {
-        session.origin.version = session.origin.version.saturating_add(TAKEOVER_CSEQ_GAP + core.spare());
+        session.origin.version = session.origin.version.saturating_add(TAKEOVER_CSEQ_GAP + core.takeover_cseq_gap());
         if let Some(leg) = &mut session.leg {
-            leg.take_over(&env.locals.for_trunk(Some(&session.trunk)), core.spare(), false);
+            leg.take_over(&context.locals.filter_for_trunk(Some(&session.trunk)), core.takeover_cseq_gap(), false);
         }
     });
 }

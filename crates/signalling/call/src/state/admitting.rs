@@ -15,6 +15,7 @@ use crate::setup::lookups::{self, LookupRejection};
 use crate::setup::{final_response, portability, shaken};
 use crate::state::{CallingState, ClearingState, State};
 use primitives::clock::Instant;
+use sip::{q850, status};
 use std::time::Duration;
 
 /// A call that waits for one of those steps.
@@ -29,148 +30,186 @@ pub(crate) struct AdmittingState {
 
 impl AdmittingState {
     /// Creates the state for a caller that has been waiting since `since`.
-    pub(crate) fn new(env: &NodeContextWithTime<'_>, since: Instant) -> Self {
-        Self { since, until: env.now.mono + env.settings.max_admission_wait, inquiry: None }
+    pub(crate) fn new(context: &NodeContextWithTime<'_>, since: Instant) -> Self {
+        Self { since, until: context.now.mono + context.settings.max_admission_wait, inquiry: None }
     }
 
     /// Asks the cluster to verify the original caller ID of a call that a PBX forwards.
     pub(super) fn check_delivery(
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         claim: DeliveredCallerId,
     ) -> State {
-        core.out.push_back(Effect::CheckDelivery(claim));
-        State::Admitting(Self::new(env, env.now.mono))
+        core.effects.push_back(Effect::CheckDelivery(claim));
+        State::Admitting(Self::new(context, context.now.mono))
     }
 
     /// Delays the routing of a call that may be a loop ([`crate::loops`]).
-    fn hold(core: &mut CommonState, env: &NodeContextWithTime<'_>, since: Instant) -> State {
+    fn delay_possible_loop(core: &mut CommonState, context: &NodeContextWithTime<'_>, since: Instant) -> State {
         core.setup.held_steps += 1;
-        core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
-        State::Admitting(Self { since, until: env.now.mono + crate::loops::SUSPECTED_LOOP_DELAY_STEP, inquiry: None })
+        core.effects.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
+        State::Admitting(Self {
+            since,
+            until: context.now.mono + crate::loops::SUSPECTED_LOOP_DELAY_STEP,
+            inquiry: None,
+        })
     }
 
     /// Requests the caller's channel, unless it needs none or has one from the call's previous node.
-    pub(crate) fn enter(core: &mut CommonState, env: &NodeContextWithTime<'_>, since: Instant) -> State {
+    pub(crate) fn request_ingress_channel(
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        since: Instant,
+    ) -> State {
         let caller =
-            core.caller.as_ref().filter(|it| it.needs_channel(env) && core.resources.admitted_trunk().is_none());
-        let state = Self::new(env, since);
-        let Some(place) = caller.and_then(|caller| caller.source.place(env.view)) else {
-            return state.inquire(core, env);
+            core.caller.as_ref().filter(|it| it.needs_channel(context) && core.resources.admitted_trunk().is_none());
+        let state = Self::new(context, since);
+        let Some(place) = caller.and_then(|caller| caller.source.channel_limit_target(context.view)) else {
+            return state.start_next_inquiry(core, context);
         };
-        core.note_callers_line(env);
-        core.resources.admit(&mut core.out, place);
+        core.note_callers_line(context);
+        core.resources.request_ingress_channel(&mut core.effects, place);
         State::Admitting(state)
     }
 
-    fn inquire(self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
-        let has_joined = !core.media.members().is_empty();
-        if !has_joined && bridge::header(core).is_some() {
-            let Err((code, reason)) = bridge::request(core, env) else { return State::Admitting(self) };
-            return ClearingState::refused(core, env, code, 21, reason);
+    fn start_next_inquiry(self, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> State {
+        let has_joined = !core.media.bridge_members().is_empty();
+        if !has_joined && bridge::join_header(core).is_some() {
+            let Err((code, reason)) = bridge::request_admission(core, context) else { return State::Admitting(self) };
+            return ClearingState::reject_before_dialling(core, context, code, q850::CALL_REJECTED, reason);
         }
         let Some(caller) = &core.caller else { return State::Over };
-        if has_joined || caller.emergency || caller.is_callback() || env.view.may_be_emergency(&caller.called) {
-            return CallingState::plan(core, env, Ok(()), self.since, Self::hold);
+        if has_joined
+            || caller.is_emergency
+            || caller.is_emergency_callback()
+            || context.view.may_be_emergency(&caller.called)
+        {
+            return CallingState::route_call(core, context, Ok(()), self.since, Self::delay_possible_loop);
         }
-        portability::read_invite(core, env);
-        let missing = shaken::missing_certificates(core, env);
+        portability::read_invite(core, context);
+        let missing = shaken::missing_certificates(core, context);
         if missing.is_empty() {
-            return self.verify(core, env);
+            return self.verify_signature(core, context);
         }
-        self.wait(core, env, shaken::SHAKEN_CERTIFICATE_WAIT, ExternalQuery::Certificates(missing))
+        self.wait_for_inquiry(core, context, shaken::SHAKEN_CERTIFICATE_WAIT, ExternalQuery::Certificates(missing))
     }
 
     /// Verifies the caller's signature with the certificates that the node has. This comes before the lookups, which
     /// may cost money.
-    fn verify(self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
-        match shaken::verify(core, env) {
-            Ok(()) => self.look_up(core, env),
+    fn verify_signature(self, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> State {
+        match shaken::verify_call(core, context) {
+            Ok(()) => self.look_up(core, context),
             Err(failure) => {
-                final_response::refuse_as(core, env, failure.code(), failure.phrase().as_bytes(), 21);
-                ClearingState::refused(core, env, failure.code(), 21, &failure.to_string())
+                final_response::reject_invite_with_phrase(
+                    core,
+                    context,
+                    failure.code(),
+                    failure.phrase().as_bytes(),
+                    q850::CALL_REJECTED,
+                );
+                ClearingState::reject_before_dialling(
+                    core,
+                    context,
+                    failure.code(),
+                    q850::CALL_REJECTED,
+                    &failure.to_string(),
+                )
             }
         }
     }
 
     /// Makes the next lookup, or routes the call if there is none. The call's results so far decide which one is next,
     /// so a node that takes over repeats only the one that was pending.
-    fn look_up(self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
-        match core.caller.as_deref().and_then(|caller| lookups::next(core, env, caller)) {
-            Some(request) => self.wait(core, env, request.timeout(), ExternalQuery::Lookup(request)),
-            None => CallingState::plan(core, env, Ok(()), self.since, Self::hold),
+    fn look_up(self, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> State {
+        match core.caller.as_deref().and_then(|caller| lookups::next_request(core, context, caller)) {
+            Some(request) => self.wait_for_inquiry(core, context, request.timeout(), ExternalQuery::Lookup(request)),
+            None => CallingState::route_call(core, context, Ok(()), self.since, Self::delay_possible_loop),
         }
     }
 
-    fn wait(
+    fn wait_for_inquiry(
         self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         timeout: Duration,
         inquiry: ExternalQuery,
     ) -> State {
-        let id = core.number();
+        let id = core.allocate_transaction_number();
         // After our 100 the caller no longer retransmits, so no other node would learn of the call.
-        core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
-        core.out.push_back(Effect::Inquire { id, inquiry: Box::new(inquiry.clone()) });
-        State::Admitting(Self { until: env.now.mono + timeout, inquiry: Some(Box::new((id, inquiry))), ..self })
+        core.effects.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
+        core.effects.push_back(Effect::Inquire { id, inquiry: Box::new(inquiry.clone()) });
+        State::Admitting(Self { until: context.now.mono + timeout, inquiry: Some(Box::new((id, inquiry))), ..self })
     }
 
     /// Uses the reply to the inquiry, or its absence at the deadline.
-    fn conclude(
+    fn apply_inquiry_reply(
         self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         reply: Option<ExternalQueryReply>,
     ) -> State {
-        let Some((_, ExternalQuery::Lookup(request))) = self.inquiry.as_deref() else { return self.verify(core, env) };
-        match lookups::conclude(core, env, request, reply) {
-            Ok(()) => self.look_up(core, env),
-            Err(LookupRejection { code, q850, reason }) => ClearingState::refused(core, env, code, q850, reason),
+        let Some((_, ExternalQuery::Lookup(request))) = self.inquiry.as_deref() else {
+            return self.verify_signature(core, context);
+        };
+        match lookups::apply_reply(core, context, request, reply) {
+            Ok(()) => self.look_up(core, context),
+            Err(LookupRejection { code, q850, reason }) => {
+                ClearingState::reject_before_dialling(core, context, code, q850, reason)
+            }
         }
     }
 
     pub(super) fn on_event(
         self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         event: StateMachineEvent,
     ) -> State {
-        let is_late = env.now.mono >= self.until;
+        let is_late = context.now.mono >= self.until;
         match (event, self.inquiry.as_ref().map(|inquiry| inquiry.0)) {
             (StateMachineEvent::DeliveryChecked(original), None) if !core.resources.is_waiting() => {
                 if let Some((caller, original)) = core.caller.as_deref_mut().zip(original) {
-                    forwarded::show(caller, original);
+                    forwarded::present_original_caller(caller, original);
                 }
-                Self::enter(core, env, self.since)
+                Self::request_ingress_channel(core, context, self.since)
             }
-            (StateMachineEvent::Admitted(Ok(())), None) => self.inquire(core, env),
+            (StateMachineEvent::Admitted(Ok(())), None) => self.start_next_inquiry(core, context),
             (StateMachineEvent::Admitted(result), None) => {
-                CallingState::plan(core, env, result, self.since, Self::hold)
+                CallingState::route_call(core, context, result, self.since, Self::delay_possible_loop)
             }
             (StateMachineEvent::Replied(id, reply), Some(awaited)) if id == awaited => {
-                self.conclude(core, env, Some(*reply))
+                self.apply_inquiry_reply(core, context, Some(*reply))
             }
             (StateMachineEvent::Replied(_, ref reply), None)
                 if let ExternalQueryReply::Join(code, reason) = &**reply =>
             {
                 match code {
                     0 if core.resources.is_waiting() => State::Admitting(self),
-                    0 => self.inquire(core, env),
-                    _ => ClearingState::refused(core, env, *code, 21, reason),
+                    0 => self.start_next_inquiry(core, context),
+                    _ => ClearingState::reject_before_dialling(core, context, *code, q850::CALL_REJECTED, reason),
                 }
             }
-            (StateMachineEvent::Timer, Some(_)) if is_late => self.conclude(core, env, None),
+            (StateMachineEvent::Timer, Some(_)) if is_late => self.apply_inquiry_reply(core, context, None),
             (StateMachineEvent::Timer, None) if is_late && core.setup.held_steps > 0 => {
-                CallingState::plan(core, env, Ok(()), self.since, Self::hold)
+                CallingState::route_call(core, context, Ok(()), self.since, Self::delay_possible_loop)
             }
-            (StateMachineEvent::Timer, None) if is_late => {
-                ClearingState::refused(core, env, 503, 41, "trunk did not answer")
-            }
+            (StateMachineEvent::Timer, None) if is_late => ClearingState::reject_before_dialling(
+                core,
+                context,
+                status::SERVICE_UNAVAILABLE,
+                q850::TEMPORARY_FAILURE,
+                "trunk did not answer",
+            ),
             (StateMachineEvent::Cancelled { .. }, _) => {
-                ClearingState::ended_early(core, env, None, &EndCause::cancelled())
+                ClearingState::after_unanswered_end(core, context, None, &EndCause::cancelled())
             }
-            (StateMachineEvent::Hangup { reason }, _) => ClearingState::refused(core, env, 503, 41, reason),
+            (StateMachineEvent::Hangup { reason }, _) => ClearingState::reject_before_dialling(
+                core,
+                context,
+                status::SERVICE_UNAVAILABLE,
+                q850::TEMPORARY_FAILURE,
+                reason,
+            ),
             _ => State::Admitting(self),
         }
     }

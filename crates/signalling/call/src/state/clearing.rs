@@ -18,7 +18,7 @@ use crate::setup::final_response;
 use crate::state::State;
 use crate::transfer::{progress, transferor};
 use primitives::clock::Instant;
-use sip::Method;
+use sip::{Method, q850, status};
 use std::time::Duration;
 
 /// How long a finished call keeps answering retransmissions. A peer that misses a response sends four in this time.
@@ -48,25 +48,25 @@ pub(crate) struct ClearingState {
 impl ClearingState {
     /// Starts clearing without sending a response or writing a CDR. Used for requests that never became a call, such as
     /// challenged INVITEs and those from unknown sources.
-    pub(crate) fn silent(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
-        Self::enter(core, env, None, None)
+    pub(crate) fn without_response_or_cdr(core: &mut CommonState, context: &NodeContextWithTime<'_>) -> State {
+        Self::start_clearing(core, context, None, None)
     }
 
     /// Rejects the call before any attempt.
-    pub(super) fn refused(
+    pub(super) fn reject_before_dialling(
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         code: u16,
         q850: u16,
         reason: &str,
     ) -> State {
-        Self::ended_early(core, env, None, &EndCause::new(code, q850, EndedBy::Switch, reason))
+        Self::after_unanswered_end(core, context, None, &EndCause::new(code, q850, EndedBy::Switch, reason))
     }
 
     /// Ends the call before the answer, responding to the caller with the status of `ending`.
-    pub(super) fn ended_early(
+    pub(super) fn after_unanswered_end(
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         attempt: Option<&CallAttempt>,
         ending: &EndCause,
     ) -> State {
@@ -74,48 +74,55 @@ impl ClearingState {
         if by == EndedBy::Caller {
             core.end.is_ended_by_party = true;
             // The caller is gone, so checkpoint the end first: no other node may continue the call.
-            conclude(core, env, attempt, ending, code);
-            final_response::refuse(core, env, code, q850);
+            end_unanswered_call(core, context, attempt, ending, code);
+            final_response::reject_invite(core, context, code, q850);
         } else {
-            final_response::refuse(core, env, code, q850);
-            conclude(core, env, attempt, ending, code);
+            final_response::reject_invite(core, context, code, q850);
+            end_unanswered_call(core, context, attempt, ending, code);
         }
-        Self::enter(core, env, None, None)
+        Self::start_clearing(core, context, None, None)
     }
 
     /// Ends the call after its last attempt failed.
-    pub(super) fn failed(core: &mut CommonState, env: &NodeContextWithTime<'_>, failed: &FailedAttempt) -> State {
+    pub(super) fn after_failed_attempt(
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        failed: &FailedAttempt,
+    ) -> State {
         let FailedAttempt { attempt, ending, failure, message, .. } = failed;
         let reject = failure.reject();
         match message {
             // The customer would take these for its own lack of credit or rights, and not try another carrier.
-            Some(_) if matches!(reject.code, 402 | 403) && core.is_vendor_refusal(env, attempt, *failure) => {
-                final_response::refuse(core, env, 503, 34)
+            Some(_)
+                if matches!(reject.code, status::PAYMENT_REQUIRED | status::FORBIDDEN)
+                    && core.is_vendor_refusal(context, attempt, *failure) =>
+            {
+                final_response::reject_invite(core, context, status::SERVICE_UNAVAILABLE, q850::NO_CIRCUIT_AVAILABLE)
             }
-            Some(message) => final_response::pass_failure(core, env, message, reject.code, u16::from(reject.q850)),
-            None => final_response::refuse(core, env, reject.code, u16::from(reject.q850)),
+            Some(message) => final_response::pass_failure(core, context, message, reject.code, u16::from(reject.q850)),
+            None => final_response::reject_invite(core, context, reject.code, u16::from(reject.q850)),
         }
-        conclude(core, env, Some(attempt), ending, reject.code);
-        Self::enter(core, env, None, None)
+        end_unanswered_call(core, context, Some(attempt), ending, reject.code);
+        Self::start_clearing(core, context, None, None)
     }
 
     /// Ends an answered call, sending BYE to each party that did not send one.
-    pub(crate) fn release(
+    pub(crate) fn release_answered_call(
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         call: &ConnectedCall,
         from: Option<MediaSide>,
         ending: &EndCause,
         why: ByeReason,
     ) -> State {
-        let unacknowledged = core.tx.unacknowledged(MediaSide::A).is_some();
-        let parties = Box::new(AudioReportParties::of(core, env, call));
+        let unacknowledged = core.transactions.unacknowledged_answer(MediaSide::A).is_some();
+        let parties = Box::new(AudioReportParties::from_call(core, context, call));
         core.end.is_ended_by_party = from.is_some();
-        core.cancel_reinvites(env);
+        core.cancel_reinvites(context);
         core.change.reinvite = None;
-        progress::report(core, env, 487);
+        progress::report_status(core, context, status::REQUEST_TERMINATED);
         core.change.transfer = None;
-        transferor::end_now(core, env);
+        transferor::end_now(core, context);
         let mut bye_waits = None;
         let is_taken_over = core.takeover.count > 0;
         let has_ended_elsewhere = is_taken_over && &*ending.reason == CDR_REASON_ENDED_ELSEWHERE;
@@ -124,61 +131,61 @@ impl ClearingState {
             if side == MediaSide::A && unacknowledged {
                 bye_waits = Some(why.clone());
             } else if !core.takeover.is_given_up
-                && (may_have_ended || is_taken_over && core.takeover.unmoved[side.index()])
+                && (may_have_ended || is_taken_over && core.takeover.is_leg_unmoved[side.index()])
             {
-                checked_bye::end_leg(core, env, side, &why);
+                checked_bye::end_leg(core, context, side, &why);
             } else {
-                core.bye(env, side, &why);
+                core.send_bye(context, side, &why);
             }
         }
         if from == Some(MediaSide::A) {
             // The caller's BYE shows that the 200 arrived, and no ACK will follow.
-            core.tx.answers.clear();
+            core.transactions.answers.clear();
         }
         for side in [MediaSide::A, MediaSide::B] {
-            if let Some(leg) = core.paths.first().map(|path| path.leg(side).clone()) {
-                core.count_end(&call.end_of(side, env), &leg, side, call);
+            if let Some(leg) = core.leg_pairs.first().map(|path| path.leg(side).clone()) {
+                core.count_ended_leg(&call.end_time_of_leg(side, context), &leg, side, call);
             }
         }
-        call.record_wait(core, env);
-        let [other, last] = last_rows(core, env, call, from, ending);
-        core.out.extend(other.map(|row| Effect::Record(CdrOperation::Close(row))));
-        Self::enter(core, env, last.map(|row| (row, parties)), bye_waits)
+        call.record_queue_wait(core, context);
+        let [other, last] = last_rows(core, context, call, from, ending);
+        core.effects.extend(other.map(|row| Effect::Record(CdrOperation::Close(row))));
+        Self::start_clearing(core, context, last.map(|row| (row, parties)), bye_waits)
     }
 
     /// Stores the end time of an answered call early, before it is certain that this node may close its CDR. Used when
     /// a party's BYE is about to be answered, and when Tandem ends the call itself.
     pub(crate) fn note_end(
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         call: &ConnectedCall,
         from: Option<MediaSide>,
         ending: &EndCause,
     ) {
-        let rows = last_rows(core, env, call, from, ending);
-        core.out.extend(rows.into_iter().flatten().map(|row| Effect::Record(CdrOperation::End(row))));
+        let rows = last_rows(core, context, call, from, ending);
+        core.effects.extend(rows.into_iter().flatten().map(|row| Effect::Record(CdrOperation::End(row))));
     }
 
-    fn enter(
+    fn start_clearing(
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         row: Option<FinalCdrRow>,
         bye_waits: Option<ByeReason>,
     ) -> State {
-        let rejection = core.out.iter().rposition(Effect::rejects_invite).filter(|_| row.is_none());
+        let rejection = if row.is_none() { core.effects.iter().rposition(Effect::rejects_invite) } else { None };
         core.change.replacement = None;
-        core.refuse_open(env);
-        crate::siprec::end(core, env);
+        core.reject_open_requests(context);
+        crate::siprec::end_sessions(core, context);
         release_channels(core, rejection);
-        let freeing = core.resources.free_media(&mut core.out);
-        core.shed();
-        let now = env.now.mono;
-        let figures_until = now + env.settings.max_figures;
+        let freeing = core.resources.free_media(&mut core.effects);
+        core.free_invite_and_sdp();
+        let now = context.now.mono;
+        let figures_until = now + context.settings.max_figures;
         let mut state = Box::new(Self { row, figures_until, ended_at: now, bye_waits });
         if !freeing {
             state.write_row(core);
         }
-        state.settle(core, env)
+        state.finish_if_idle(core, context)
     }
 
     /// Until when the ended call stays to answer retransmissions, if it still has transactions.
@@ -189,43 +196,46 @@ impl ClearingState {
     pub(super) fn poll_timeout(&self, core: &CommonState) -> Option<Instant> {
         let figures = self.row.is_some().then_some(self.figures_until);
         // An unfinished transaction has its own timer.
-        let linger = (!core.tx.is_needed() && !core.resources.is_waiting()).then_some(self.linger_until(core));
+        let linger =
+            (!core.transactions.has_unfinished() && !core.resources.is_waiting()).then_some(self.linger_until(core));
         figures.into_iter().chain(linger).chain([self.ended_at + CLEARING_TIMEOUT]).min()
     }
 
     pub(super) fn on_event(
         mut self: Box<Self>,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         event: StateMachineEvent,
     ) -> State {
         match event {
             StateMachineEvent::MediaFreed(stats) => {
                 if let Some((row, parties)) = &mut self.row {
-                    parties.conclude(core, row, *stats);
+                    parties.add_final_statistics(core, row, *stats);
                 }
                 self.write_row(core);
             }
             StateMachineEvent::Acknowledged { side: MediaSide::A, late, .. } => {
                 if let Some(client) = late {
-                    crate::dialog::ack::acknowledge(core, env, client, 0, b"");
+                    crate::dialog::ack::acknowledge_2xx(core, context, client, 0, b"");
                 }
-                self.send_waiting_bye(core, env);
+                self.send_waiting_bye(core, context);
             }
-            StateMachineEvent::Unacknowledged { side: MediaSide::A } => self.send_waiting_bye(core, env),
+            StateMachineEvent::Unacknowledged { side: MediaSide::A } => self.send_waiting_bye(core, context),
             StateMachineEvent::Request(IncomingRequest { server, message, .. }) => {
-                let code = if message.method() == Method::Bye { 200 } else { 481 };
-                core.refuse(env, server, code);
+                let code = if message.method() == Method::Bye { status::OK } else { status::CALL_DOES_NOT_EXIST };
+                core.respond_with_status(context, server, code);
             }
-            StateMachineEvent::Response { about, message } => core.meet_stray(env, about.client, &message),
+            StateMachineEvent::Response { about, message } => {
+                core.acknowledge_crossed_reinvite(context, about.client, &message)
+            }
             // A request made before the end was granted late, so release the result at once.
             StateMachineEvent::Admitted(_) | StateMachineEvent::EgressAcquired { .. } => {
-                core.resources.release_channels(&mut core.out)
+                core.resources.release_channels(&mut core.effects)
             }
             StateMachineEvent::Anchored(_) => {
-                core.resources.free_media(&mut core.out);
+                core.resources.free_media(&mut core.effects);
             }
-            StateMachineEvent::Timer if env.now.mono >= self.figures_until => self.write_row(core),
+            StateMachineEvent::Timer if context.now.mono >= self.figures_until => self.write_row(core),
             StateMachineEvent::Timer
             | StateMachineEvent::Lost { .. }
             | StateMachineEvent::Acknowledged { .. }
@@ -238,11 +248,11 @@ impl ClearingState {
             | StateMachineEvent::MediaSilent { .. }
             | StateMachineEvent::Hangup { .. } => {}
         }
-        self.settle(core, env)
+        self.finish_if_idle(core, context)
     }
 
     /// The parties of the ended call, while its media statistics are awaited.
-    pub(crate) fn parties(&self) -> Option<&AudioReportParties> {
+    pub(crate) fn audio_report_parties(&self) -> Option<&AudioReportParties> {
         self.row.as_ref().map(|(_, parties)| &**parties)
     }
 
@@ -253,38 +263,38 @@ impl ClearingState {
 
     fn write_row(&mut self, core: &mut CommonState) {
         if let Some((row, _)) = self.row.take() {
-            write_final(core, row);
+            write_final_row(core, row);
         }
     }
 
-    fn send_waiting_bye(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+    fn send_waiting_bye(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
         let Some(why) = self.bye_waits.take() else { return };
         // The caller may have hung up at the call's previous node, and still acknowledges every copy of the 200.
         if core.takeover.count > 0 && !core.takeover.is_given_up {
-            checked_bye::end_leg(core, env, MediaSide::A, &why);
+            checked_bye::end_leg(core, context, MediaSide::A, &why);
         } else {
-            core.bye(env, MediaSide::A, &why);
+            core.send_bye(context, MediaSide::A, &why);
         }
     }
 
     /// Whether media statistics, a response or an ACK are still outstanding.
-    pub(crate) fn waits(&self, core: &CommonState) -> bool {
+    pub(crate) fn has_outstanding_work(&self, core: &CommonState) -> bool {
         let owes_bye = self.bye_waits.is_some() || !core.takeover.checked_byes().is_empty();
-        self.row.is_some() || owes_bye || core.tx.is_needed() || core.resources.is_waiting()
+        self.row.is_some() || owes_bye || core.transactions.has_unfinished() || core.resources.is_waiting()
     }
 
     /// Moves the call to the `Over` state if it is not waiting for anything more.
-    fn settle(self: Box<Self>, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
-        let waits = self.waits(core);
+    fn finish_if_idle(self: Box<Self>, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> State {
+        let waits = self.has_outstanding_work(core);
         if !waits {
-            core.rest();
+            core.free_all_but_transactions();
         }
-        let lingers = !core.tx.is_empty() && env.now.mono < self.linger_until(core);
-        if (waits || lingers) && env.now.mono < self.ended_at + CLEARING_TIMEOUT {
+        let lingers = !core.transactions.is_empty() && context.now.mono < self.linger_until(core);
+        if (waits || lingers) && context.now.mono < self.ended_at + CLEARING_TIMEOUT {
             return State::Clearing(self);
         }
         debug_assert!(core.resources.is_balanced(), "a call that is over holds nothing");
-        core.out.push_back(Effect::Ended);
+        core.effects.push_back(Effect::Ended);
         State::Over
     }
 }
@@ -294,20 +304,20 @@ impl ClearingState {
 /// stays counted until its CANCEL or BYE is sent, and so does every channel if a node without a lease may hold that back.
 fn release_channels(core: &mut CommonState, rejection: Option<usize>) {
     if rejection.is_none() && core.end.is_ended_by_party {
-        core.resources.release_ingress_first(&mut core.out);
+        core.resources.release_ingress_first(&mut core.effects);
     }
-    let queued = core.out.len();
-    core.resources.release_channels(&mut core.out);
+    let queued = core.effects.len();
+    core.resources.release_channels(&mut core.effects);
     if let Some(rejection) = rejection {
-        let releases = core.out.len() - queued;
-        core.out.make_contiguous()[rejection..].rotate_right(releases);
+        let releases = core.effects.len() - queued;
+        core.effects.make_contiguous()[rejection..].rotate_right(releases);
     }
 }
 
 /// The CDR rows to close when an answered call ends: the other leg's, if we called that leg too, and the final one.
 fn last_rows(
     core: &CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
     from: Option<MediaSide>,
     ending: &EndCause,
@@ -319,43 +329,55 @@ fn last_rows(
             Some(_) => EndedBy::Caller,
             None => ending.by,
         };
-        let (caller, ending) = (core.caller.as_ref()?, EndCause { by, ..ending.clone() });
-        Some(Box::new(charging::row(core, &call.end_of(side, env), caller, callee, &ending, is_final)))
+        let caller = core.caller.as_ref()?;
+        let ending = EndCause { by, ..ending.clone() };
+        Some(Box::new(charging::build_cdr_row(
+            core,
+            &call.end_time_of_leg(side, context),
+            caller,
+            callee,
+            &ending,
+            is_final,
+        )))
     };
-    let other = call.other.as_deref().and_then(|other| row(call.side.other(), other, false));
+    let other = call.other_leg_row.as_deref().and_then(|other| row(call.side.other(), other, false));
     [other, row(call.side, &call.callee, true)]
 }
 
 /// Ends an unanswered call and writes its final CDR at once, without media statistics. `notified` is the status sent to
 /// the caller.
-fn conclude(
+fn end_unanswered_call(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: Option<&CallAttempt>,
     ending: &EndCause,
     notified: u16,
 ) {
-    crate::setup::adoption::end_remaining(core, env);
-    let callee = attempt.map(CdrCalleeFields::of).unwrap_or_default().unanswered(core, env, attempt, ending);
+    crate::setup::adoption::end_remaining(core, context);
+    let callee = attempt
+        .map(CdrCalleeFields::from_attempt)
+        .unwrap_or_default()
+        .name_unanswered_destination(core, context, attempt, ending);
     if let Some(attempt) = attempt {
-        core.count_failed_attempt(env, attempt, ending);
+        core.count_failed_attempt(context, attempt, ending);
     }
     if let Some(caller) = &core.caller {
-        let (trunk, customer) = (caller.source.metric(), caller.source.customer());
+        let trunk = caller.source.trunk_metric_label();
+        let customer = caller.source.customer_metric_labels();
         core.count_failure(trunk, TrunkDirection::Ingress, notified);
         // The caller may be sent an earlier attempt's response instead of the last failure.
         let is_ours = ending.by == EndedBy::Switch && ending.code == notified;
-        let rejected = rejection::reason_of(notified, ending.q850, attempt.is_some()).filter(|_| is_ours);
+        let rejected = if is_ours { rejection::reason_of(notified, ending.q850, attempt.is_some()) } else { None };
         let result = SetupResult::of_failure(notified);
-        core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected }));
+        core.effects.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected }));
     }
-    let row = core.caller.as_ref().map(|caller| charging::row(core, env, caller, &callee, ending, true));
+    let row = core.caller.as_ref().map(|caller| charging::build_cdr_row(core, context, caller, &callee, ending, true));
     if let Some(row) = row {
-        write_final(core, Box::new(row));
+        write_final_row(core, Box::new(row));
     }
 }
 
-fn write_final(core: &mut CommonState, row: Box<CdrRow>) {
-    core.out.push_back(Effect::Checkpoint(CheckpointKind::Ended));
-    core.out.push_back(Effect::Record(CdrOperation::Close(row)));
+fn write_final_row(core: &mut CommonState, row: Box<CdrRow>) {
+    core.effects.push_back(Effect::Checkpoint(CheckpointKind::Ended));
+    core.effects.push_back(Effect::Record(CdrOperation::Close(row)));
 }

@@ -14,7 +14,7 @@ use crate::core::large_requests::RequestTransportHistory;
 use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::dialog::local;
 use crate::effect::{Effect, MediaSide};
-use crate::identity::asserted::{CopiedInviteDetails, escaped};
+use crate::identity::asserted::{CopiedInviteDetails, escape_user_part};
 use crate::identity::source::TrunkOrUser;
 use crate::input::{ChannelRefusal, NextHop};
 use crate::inquiry::{ExternalQuery, ExternalQueryReply};
@@ -28,7 +28,7 @@ use ledger::credit::Calendar;
 use messaging::{Change, ChangeOutcome, MAX_TEXT_BYTES, Text, is_typing_indication, sms_segments};
 use primitives::clock::Instant;
 use routing::{Attempt, AttemptTarget, PlannedAttempts};
-use sip::{Flow, Message, Method, Name};
+use sip::{Flow, Message, Method, Name, status};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +41,7 @@ const MAX_SMS_SEGMENTS: u32 = 10;
 /// A final response for the sender. An empty reason phrase stands for the usual one.
 type TextMessageFinalStatus = (u16, &'static str);
 
-const TEXT_RECIPIENT_UNAVAILABLE: TextMessageFinalStatus = (480, "");
+const TEXT_RECIPIENT_UNAVAILABLE: TextMessageFinalStatus = (status::TEMPORARILY_UNAVAILABLE, "");
 
 /// What a MESSAGE waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,7 +75,7 @@ fn is_to_carrier(attempt: &Attempt) -> bool {
 }
 
 /// The attempts for the first recipient in a plan that takes texts.
-fn route(plan: PlannedAttempts) -> Vec<Attempt> {
+fn attempts_for_first_recipient(plan: PlannedAttempts) -> Vec<Attempt> {
     let is_outside = |attempt: &Attempt| plan.emergency || is_to_carrier(attempt);
     let takes_texts = |attempt: &Attempt| match is_outside(attempt) {
         // A stranger's texts must not cost the owner of a DID that forwards its calls.
@@ -93,38 +93,40 @@ fn route(plan: PlannedAttempts) -> Vec<Attempt> {
 
 impl PagerMessage {
     /// Handles a MESSAGE from an authenticated sender.
-    pub(super) fn begin(
+    pub(super) fn receive_message(
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         source: TrunkOrUser,
         message: &Arc<Message>,
         flow: &Flow,
     ) -> State {
-        let server = core.serve(env, MediaSide::A, flow, message);
-        let tag = core.tag(MediaSide::A);
-        let sender = Box::new(Caller::of_invite(env, source, server, message, flow, tag));
-        if local::refuse_unknown(core, env, server, message, &capabilities::END_TO_END_OPTION_TAGS) {
-            return ClearingState::silent(core, env);
+        let server = core.create_server_transaction(context, MediaSide::A, flow, message);
+        let tag = core.generate_tag(MediaSide::A);
+        let sender = Box::new(Caller::from_invite(context, source, server, message, flow, tag));
+        if local::reject_unknown_extensions(core, context, server, message, &capabilities::END_TO_END_OPTION_TAGS) {
+            return ClearingState::without_response_or_cdr(core, context);
         }
         if message.max_forwards() == Some(0) {
-            return answer(core, env, &sender, (483, ""));
+            return respond_to_sender(core, context, &sender, (status::TOO_MANY_HOPS, ""));
         }
-        let plan = match gate::plan_text(env, &sender, core.rng.next()) {
+        let plan = match gate::plan_text(context, &sender, core.rng.next_u64()) {
             Ok(plan) => plan,
-            Err(refusal) => return answer(core, env, &sender, (refusal.sip_code(), "")),
+            Err(refusal) => return respond_to_sender(core, context, &sender, (refusal.sip_code(), "")),
         };
         let is_emergency = plan.emergency;
-        core.setup.route = Some(Box::new(RouteProgress::new(route(plan), env.now.mono)));
-        let Some(mut attempt) = core.begin_attempt(env) else {
-            return answer(core, env, &sender, (404, "No Route For Texts"));
+        core.setup.route = Some(Box::new(RouteProgress::new(attempts_for_first_recipient(plan), context.now.mono)));
+        let Some(mut attempt) = core.begin_attempt(context) else {
+            return respond_to_sender(core, context, &sender, (status::NOT_FOUND, "No Route For Texts"));
         };
         attempt.flags.is_emergency = is_emergency;
-        let (message, stage, until) = (message.clone(), TextMessageStage::Sending, env.now.mono);
+        let message = message.clone();
+        let stage = TextMessageStage::Sending;
+        let until = context.now.mono;
         let mut state = Box::new(Self { message, sender, attempt, stage, charge: None, refused: None, until });
         if is_emergency || !is_to_carrier(&state.attempt.plan) {
-            state.reserve(core, env);
-        } else if let Err(status) = state.request_charge(core, env) {
-            return answer(core, env, &state.sender, status);
+            state.reserve_attempt(core, context);
+        } else if let Err(status) = state.request_charge(core, context) {
+            return respond_to_sender(core, context, &state.sender, status);
         }
         State::PagerMessage(state)
     }
@@ -132,90 +134,111 @@ impl PagerMessage {
     pub(super) fn on_event(
         mut self: Box<Self>,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         event: StateMachineEvent,
     ) -> State {
-        let Err(status) = self.advance(core, env, event) else { return State::PagerMessage(self) };
-        core.resources.forget_acquiring(self.attempt.number);
+        let Err(status) = self.advance_delivery(core, context, event) else { return State::PagerMessage(self) };
+        core.resources.cancel_egress_request(self.attempt.number);
         if let Some(id) = self.charge {
-            commit(core, Change::Settle { account: self.sender.source.account(), id, is_sent: status.0 < 300 });
+            commit_messaging_change(
+                core,
+                Change::Settle { account: self.sender.source.account_name(), id, is_sent: status.0 < 300 },
+            );
         }
-        answer(core, env, &self.sender, status)
+        respond_to_sender(core, context, &self.sender, status)
     }
 
     /// Returns the sender's response once it is known.
-    fn advance(
+    fn advance_delivery(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         event: StateMachineEvent,
     ) -> Result<(), TextMessageFinalStatus> {
         match (event, self.stage) {
-            (StateMachineEvent::Hangup { .. }, _) => return Err((503, "")),
+            (StateMachineEvent::Hangup { .. }, _) => return Err((status::SERVICE_UNAVAILABLE, "")),
             (StateMachineEvent::Replied(_, reply), TextMessageStage::Charging | TextMessageStage::Storing) => {
                 return self.on_committed(
                     core,
-                    env,
+                    context,
                     if let ExternalQueryReply::Messaging(outcome) = *reply { outcome } else { None },
                 );
             }
-            (_, TextMessageStage::Charging | TextMessageStage::Storing) if env.now.mono < self.until => return Ok(()),
-            (_, TextMessageStage::Charging | TextMessageStage::Storing) => return self.on_committed(core, env, None),
+            (_, TextMessageStage::Charging | TextMessageStage::Storing) if context.now.mono < self.until => {
+                return Ok(());
+            }
+            (_, TextMessageStage::Charging | TextMessageStage::Storing) => {
+                return self.on_committed(core, context, None);
+            }
             (StateMachineEvent::EgressAcquired { result: Ok(hops), .. }, _) => self.attempt.hops = hops,
             (StateMachineEvent::EgressAcquired { result: Err(ChannelRefusal::Credit), .. }, _) => {
                 return Err(status_of(ChangeOutcome::NoCredit));
             }
             (StateMachineEvent::Response { message, .. }, _) => match message.code().unwrap_or(0) {
                 code @ 200..300 => return Err((code, "")),
-                ..200 | 300..=399 | 408 | 480 | 500 | 502..=504 => {}
+                ..200
+                | 300..=399
+                | status::REQUEST_TIMEOUT
+                | status::TEMPORARILY_UNAVAILABLE
+                | status::SERVER_INTERNAL_ERROR
+                | 502..=504 => {}
                 // The sender cannot answer the recipient's challenge.
-                401 | 407 => self.refused = self.refused.or(Some(403)),
+                status::UNAUTHORIZED | status::PROXY_AUTHENTICATION_REQUIRED => {
+                    self.refused = self.refused.or(Some(status::FORBIDDEN))
+                }
                 code => self.refused = self.refused.or(Some(code)),
             },
             _ => {}
         }
-        let waits = core.resources.is_waiting() || core.tx.clients.iter().any(|client| client.is_needed());
-        if waits && env.now.mono < self.until { Ok(()) } else { self.try_next(core, env) }
+        let waits = core.resources.is_waiting()
+            || core.transactions.clients.iter().any(|client| client.awaits_final_response());
+        if waits && context.now.mono < self.until { Ok(()) } else { self.try_next_attempt(core, context) }
     }
 
     /// Continues with the next gateway, the next trunk or the store.
-    fn try_next(
+    fn try_next_attempt(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
     ) -> Result<(), TextMessageFinalStatus> {
         // A retransmission could deliver the text a second time.
-        core.tx.clients.iter_mut().filter(|client| client.is_needed()).for_each(|client| client.abandon());
+        core.transactions
+            .clients
+            .iter_mut()
+            .filter(|client| client.awaits_final_response())
+            .for_each(|client| client.end_after_transport_failure());
         let is_refused = self.refused.is_some() && !self.attempt.flags.is_emergency;
-        if is_refused || env.now.mono.since(self.attempt.since) >= TEXT_MESSAGE_FAILOVER_WINDOW {
+        if is_refused || context.now.mono.since(self.attempt.since) >= TEXT_MESSAGE_FAILOVER_WINDOW {
             return Err(self.refused.map_or(TEXT_RECIPIENT_UNAVAILABLE, |code| (code, "")));
         }
-        let (forks, mut is_sent) = (!matches!(self.attempt.plan.target, AttemptTarget::Trunk(_)), false);
+        let forks = !matches!(self.attempt.plan.target, AttemptTarget::Trunk(_));
+        let mut is_sent = false;
         while let Some(first) = self.attempt.hops.take_first_if(|_| forks || !is_sent) {
-            is_sent |= first.front().and_then(|hop| self.send(core, env, hop)).is_some();
+            is_sent |= first.front().and_then(|hop| self.send_to_hop(core, context, hop)).is_some();
         }
         if is_sent {
-            self.until = env.now.mono + env.settings.max_wait;
+            self.until = context.now.mono + context.settings.max_wait;
             return Ok(());
         }
-        core.resources.forget_acquiring(self.attempt.number);
-        core.resources.release_egress(&mut core.out, self.attempt.number);
-        let Some(mut next) = core.begin_attempt(env) else { return self.store(core, env) };
+        core.resources.cancel_egress_request(self.attempt.number);
+        core.resources.release_egress(&mut core.effects, self.attempt.number);
+        let Some(mut next) = core.begin_attempt(context) else { return self.store_for_later(core, context) };
         next.flags.is_emergency = self.attempt.flags.is_emergency;
         self.attempt = next;
-        self.reserve(core, env);
+        self.reserve_attempt(core, context);
         Ok(())
     }
 
-    fn reserve(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-        core.reserve(env, &self.attempt);
-        write_numbers(env, &self.sender, &mut self.attempt);
-        self.attempt.tag = core.tag(MediaSide::B);
-        self.enter(env, TextMessageStage::Sending);
+    fn reserve_attempt(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+        core.reserve_for_attempt(context, &self.attempt);
+        write_numbers(context, &self.sender, &mut self.attempt);
+        self.attempt.tag = core.generate_tag(MediaSide::B);
+        self.enter_stage(context, TextMessageStage::Sending);
     }
 
-    fn enter(&mut self, env: &NodeContextWithTime<'_>, stage: TextMessageStage) {
-        (self.stage, self.until) = (stage, env.now.mono + env.settings.max_wait);
+    fn enter_stage(&mut self, context: &NodeContextWithTime<'_>, stage: TextMessageStage) {
+        self.stage = stage;
+        self.until = context.now.mono + context.settings.max_wait;
     }
 
     fn content_type(&self) -> &str {
@@ -225,39 +248,47 @@ impl PagerMessage {
     fn request_charge(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
     ) -> Result<(), TextMessageFinalStatus> {
-        let account = env.view.account(&self.sender.source.account()).filter(|it| it.message_price.is_some());
-        let (account, body) = (account.ok_or(status_of(ChangeOutcome::Unpriced))?, self.message.body());
+        let account = context.view.account(&self.sender.source.account_name()).filter(|it| it.message_price.is_some());
+        let account = account.ok_or(status_of(ChangeOutcome::Unpriced))?;
+        let body = self.message.body();
         let kind = self.content_type().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         // Phones send these on their own, and repeat a receipt (RFC 5438) that is rejected.
         if kind == "message/imdn+xml" || is_typing_indication(&kind, &body) {
-            return Err((200, ""));
+            return Err((status::OK, ""));
         }
         // The segments of any other body cannot be counted.
         if kind != "text/plain" || self.message.has(Name::ContentEncoding) {
-            return Err((415, "Carriers Take Only Plain Text"));
+            return Err((status::UNSUPPORTED_MEDIA_TYPE, "Carriers Take Only Plain Text"));
         }
         let segments = sms_segments(&String::from_utf8_lossy(&body));
         if segments > MAX_SMS_SEGMENTS {
             return Err(status_of(ChangeOutcome::TooLarge));
         }
-        let (id, day) = (core.rng.next(), Calendar::of(account.timezone.as_deref()).day(env.now.wall));
-        commit(core, Change::Charge { account: account.name.clone(), id, day, segments });
+        let id = core.rng.next_u64();
+        let day = Calendar::of(account.timezone.as_deref()).day(context.now.wall);
+        commit_messaging_change(core, Change::Charge { account: account.name.clone(), id, day, segments });
         self.charge = Some(id);
-        self.enter(env, TextMessageStage::Charging);
+        self.enter_stage(context, TextMessageStage::Charging);
         Ok(())
     }
 
-    fn store(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Result<(), TextMessageFinalStatus> {
-        let (AttemptTarget::User(user), message) = (&self.attempt.plan.target, &self.message) else {
+    fn store_for_later(
+        &mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+    ) -> Result<(), TextMessageFinalStatus> {
+        let message = &self.message;
+        let AttemptTarget::User(user) = &self.attempt.plan.target else {
             return Err(TEXT_RECIPIENT_UNAVAILABLE);
         };
         if is_typing_indication(self.content_type(), &message.body()) {
             return Err(TEXT_RECIPIENT_UNAVAILABLE);
         }
         let display = message.from().map_or("", |from| from.display);
-        let (display, from) = write_invite::shown_sender(env, &self.sender, &self.attempt, display).unwrap_or_default();
+        let (display, from) =
+            write_invite::shown_sender(context, &self.sender, &self.attempt, display).unwrap_or_default();
         // A sender that fails over to another node repeats all of these.
         let request = (self.sender.source.name(), message.call_id(), message.from_tag(), message.get(Name::CSeq));
         let text = Text {
@@ -266,8 +297,8 @@ impl PagerMessage {
             account: user.account.clone(),
             display,
             from,
-            to: escaped(&self.attempt.called_out).to_string(),
-            at: env.now.wall,
+            to: escape_user_part(&self.attempt.called_out).to_string(),
+            at: context.now.wall,
             content_type: self.content_type().to_owned(),
             encoding: message.get(Name::ContentEncoding).map(str::to_owned),
             body: message.body().to_vec(),
@@ -275,88 +306,94 @@ impl PagerMessage {
         if text.size() > MAX_TEXT_BYTES {
             return Err(status_of(ChangeOutcome::TooLarge));
         }
-        commit(core, Change::Store(Box::new(text)));
-        self.enter(env, TextMessageStage::Storing);
+        commit_messaging_change(core, Change::Store(Box::new(text)));
+        self.enter_stage(context, TextMessageStage::Storing);
         Ok(())
     }
 
     fn on_committed(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         outcome: Option<ChangeOutcome>,
     ) -> Result<(), TextMessageFinalStatus> {
         let outcome = outcome.ok_or(if self.stage == TextMessageStage::Charging {
-            (503, "")
+            (status::SERVICE_UNAVAILABLE, "")
         } else {
             TEXT_RECIPIENT_UNAVAILABLE
         })?;
         if (outcome, self.stage) != (ChangeOutcome::Done, TextMessageStage::Charging) {
             self.charge = None;
             let is_congested = (outcome, self.stage) == (ChangeOutcome::Full, TextMessageStage::Charging);
-            return Err(if is_congested { (503, "Too Many Pending Texts") } else { status_of(outcome) });
+            return Err(if is_congested {
+                (status::SERVICE_UNAVAILABLE, "Too Many Pending Texts")
+            } else {
+                status_of(outcome)
+            });
         }
-        self.reserve(core, env);
+        self.reserve_attempt(core, context);
         Ok(())
     }
 
-    fn send(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>, hop: &NextHop) -> Option<()> {
-        let (callee, number) = (self.attempt.callee(), core.number());
-        let flow = flow_to(env, callee.origin().trunk(), hop)?;
-        let to = RequestAddressContext::new(env, &self.sender, &self.attempt, &flow);
+    fn send_to_hop(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>, hop: &NextHop) -> Option<()> {
+        let callee = self.attempt.callee();
+        let number = core.allocate_transaction_number();
+        let flow = flow_to(context, callee.to_routing_origin().trunk(), hop)?;
+        let to = RequestAddressContext::new(context, &self.sender, &self.attempt, &flow);
         let uri = request_uri(hop, &self.attempt.called_out, "", &to.notation);
-        let forwards = self.message.max_forwards().unwrap_or(env.settings.max_forwards).saturating_sub(1);
-        let mut builder = hop.request(Method::Message, &uri, core.via(env, &flow, number), forwards);
+        let forwards = self.message.max_forwards().unwrap_or(context.settings.max_forwards).saturating_sub(1);
+        let mut builder = hop.begin_request(Method::Message, &uri, core.build_via(context, &flow, number), forwards);
         write_from(&mut builder, &to, self.message.from().map_or("", |from| from.display), "");
         write_to(&mut builder, &self.attempt, &to.host, hop);
-        builder.add(Name::CallId, format_args!("{:016x}{number:x}", core.rng.next()));
+        builder.add(Name::CallId, format_args!("{:016x}{number:x}", core.rng.next_u64()));
         builder.add_cseq(1, Method::Message.token());
         if callee.trunk().is_some() {
             write_invite::write_identity(&mut builder, &to, &CopiedInviteDetails::default());
         }
-        TopologyHiding::of_setup(env, &self.sender, &self.message, &to.host, &callee).copy(&mut builder, &self.message);
-        CommonState::sign(env, &mut builder, Name::UserAgent);
+        TopologyHiding::of_setup(context, &self.sender, &self.message, &to.host, &callee)
+            .copy_headers(&mut builder, &self.message);
+        CommonState::add_product_header(context, &mut builder, Name::UserAgent);
         let bytes = builder.finish_with(self.content_type(), &self.message.body());
-        let mut client = ClientTransaction::new(env, number, Method::Message, MediaSide::B, flow, bytes.clone());
-        let trunk = callee.origin().trunk().filter(|_| hop.flow.is_none());
-        client.transports = RequestTransportHistory::new(env, trunk, &flow, &bytes, false);
+        let mut client = ClientTransaction::new(context, number, Method::Message, MediaSide::B, flow, bytes.clone());
+        let trunk = if hop.flow.is_none() { callee.to_routing_origin().trunk() } else { None };
+        client.transports = RequestTransportHistory::new(context, trunk, &flow, &bytes, false);
         client.purpose = RequestPurpose::Setup;
-        client.credentials = OutgoingDigestState::of(callee.trunk());
-        core.begin(client, bytes);
+        client.credentials = OutgoingDigestState::for_trunk(callee.trunk());
+        core.start_client_transaction(client, bytes);
         Some(())
     }
 }
 
-fn commit(core: &mut CommonState, change: Change) {
-    let id = core.number();
-    core.out.push_back(Effect::Inquire { id, inquiry: Box::new(ExternalQuery::Messaging(change)) });
+fn commit_messaging_change(core: &mut CommonState, change: Change) {
+    let id = core.allocate_transaction_number();
+    core.effects.push_back(Effect::Inquire { id, inquiry: Box::new(ExternalQuery::Messaging(change)) });
 }
 
 const fn status_of(outcome: ChangeOutcome) -> TextMessageFinalStatus {
     match outcome {
-        ChangeOutcome::Done => (202, "Accepted"),
-        ChangeOutcome::NotFound => (404, ""),
-        ChangeOutcome::TooLarge => (413, "Text Too Long"),
-        ChangeOutcome::Full => (480, "Too Many Stored Texts"),
-        ChangeOutcome::Unpriced => (403, "Account Has No Price For Texts"),
-        ChangeOutcome::OverLimit => (403, "Daily Limit Of Texts Reached"),
-        ChangeOutcome::NoCredit => (402, ""),
+        ChangeOutcome::Done => (status::ACCEPTED, "Accepted"),
+        ChangeOutcome::NotFound => (status::NOT_FOUND, ""),
+        ChangeOutcome::TooLarge => (status::REQUEST_ENTITY_TOO_LARGE, "Text Too Long"),
+        ChangeOutcome::Full => (status::TEMPORARILY_UNAVAILABLE, "Too Many Stored Texts"),
+        ChangeOutcome::Unpriced => (status::FORBIDDEN, "Account Has No Price For Texts"),
+        ChangeOutcome::OverLimit => (status::FORBIDDEN, "Daily Limit Of Texts Reached"),
+        ChangeOutcome::NoCredit => (status::PAYMENT_REQUIRED, ""),
     }
 }
 
 /// Sends the final response to the sender of the MESSAGE. After that, only retransmissions are answered.
-fn answer(
+fn respond_to_sender(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     sender: &Caller,
     (code, phrase): TextMessageFinalStatus,
 ) -> State {
-    if let Some(mut reply) = core.reply_as(sender.server, code, phrase.as_bytes(), "") {
-        CommonState::sign(env, &mut reply, Name::Server);
-        if code == 415 {
+    if let Some(mut reply) = core.begin_response(sender.server, code, phrase.as_bytes(), "") {
+        CommonState::add_product_header(context, &mut reply, Name::Server);
+        if code == status::UNSUPPORTED_MEDIA_TYPE {
             reply.add(Name::Accept, "text/plain");
         }
-        core.respond(env, sender.server, code, reply.finish());
+        core.send_response(context, sender.server, code, reply.finish());
     }
-    ClearingState::silent(core, env)
+    ClearingState::without_response_or_cdr(core, context)
 }

@@ -18,7 +18,7 @@ use crate::records::charging::EndCause;
 use crate::setup::dialling::{DialProgress, Dialler};
 use crate::setup::fork;
 use crate::state::State;
-use crate::state::join::{JoiningParty, join};
+use crate::state::join::{JoiningParty, join_party};
 use crate::steps::{self, IvrDialTarget, IvrStep, IvrStepOutcome, action};
 use crate::transfer::attended::{self, PendingReplacesInvite};
 use crate::transfer::codecs;
@@ -28,9 +28,9 @@ use crate::transfer::{blind, onward, progress, refused, reinvite};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use schema::Referral;
-use sip::Message;
 use sip::Method;
 use sip::sdp::SdpError;
+use sip::{Message, q850, status};
 use std::time::Duration;
 use transcoder::Codec;
 
@@ -52,82 +52,102 @@ enum PendingTransferTarget {
 
 impl PendingTransferTarget {
     /// Begins the new leg of the call's transfer.
-    fn call(core: &mut CommonState, env: &NodeContextWithTime<'_>, call: &ConnectedCall) -> Result<Self, EndCause> {
-        let no_target = || refused::because(500, "no route");
-        let by = core.change.transfer.as_ref().ok_or_else(no_target)?.by;
-        core.media.received(by.other()).ok_or_else(|| refused::because(488, "incompatible media"))?;
+    fn call_target(
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        call: &ConnectedCall,
+    ) -> Result<Self, EndCause> {
+        let no_target = || refused::end_cause(status::SERVER_INTERNAL_ERROR, "no route");
+        let by = core.change.transfer.as_ref().ok_or_else(no_target)?.replaced_side;
+        core.media
+            .last_received_description(by.other())
+            .ok_or_else(|| refused::end_cause(status::NOT_ACCEPTABLE_HERE, "incompatible media"))?;
         let dial = |core: &mut CommonState, number: &str, referred_by| {
-            let caller = blind::transferor(core, env, by, number).ok_or_else(|| refused::because(403, "no route"))?;
-            blind::plan(core, env, by, caller, referred_by).map_err(refused::by_gate)
+            let caller = blind::transferor_as_caller(core, context, by, number)
+                .ok_or_else(|| refused::end_cause(status::FORBIDDEN, "no route"))?;
+            blind::plan_route(core, context, by, caller, referred_by).map_err(refused::end_cause_for_routing_refusal)
         };
-        let route = match steps::current(core, env, by) {
+        let route = match steps::current_step(core, context, by) {
             Some(IvrStep::Join(refer)) => {
-                let asked = refer::read(core, env, by, &refer).map_err(refused::unreadable)?;
-                return attended::link(core, env, by, &asked).map(Self::Linked).map_err(not_linked);
+                let asked =
+                    refer::parse_refer(core, context, by, &refer).map_err(refused::end_cause_for_invalid_refer)?;
+                return attended::request_party_of_linked_call(core, context, by, &asked)
+                    .map(Self::Linked)
+                    .map_err(not_linked);
             }
             Some(IvrStep::Dial(IvrDialTarget::Referred(refer))) => {
-                let asked = refer::read(core, env, by, &refer).map_err(refused::unreadable)?;
+                let asked =
+                    refer::parse_refer(core, context, by, &refer).map_err(refused::end_cause_for_invalid_refer)?;
                 dial(core, &asked.number, asked.referred_by)?
             }
             Some(IvrStep::Dial(IvrDialTarget::Number(number))) => dial(core, &number, None)?,
             Some(IvrStep::Dial(IvrDialTarget::Destination(to))) => {
-                onward::plan(core, env, call, by, IvrOnwardTarget::Destination(&to)).map_err(refused::by_gate)?
+                onward::plan_route(core, context, call, by, IvrOnwardTarget::Destination(&to))
+                    .map_err(refused::end_cause_for_routing_refusal)?
             }
             Some(IvrStep::Dial(IvrDialTarget::Agents(queue, agents))) => {
-                onward::plan(core, env, call, by, IvrOnwardTarget::Agents(&queue, &agents)).map_err(refused::by_gate)?
+                onward::plan_route(core, context, call, by, IvrOnwardTarget::Agents(&queue, &agents))
+                    .map_err(refused::end_cause_for_routing_refusal)?
             }
-            _ => crate::bridge::stand_in(core, env, call, by).ok_or_else(no_target)?,
+            _ => crate::bridge::route_to_bridge(core, context, call, by).ok_or_else(no_target)?,
         };
         core.setup.route = Some(Box::new(route));
         let is_repeated =
             core.change.transfer.as_ref().is_some_and(|transfer| transfer.codecs != TransferCodecStage::Known);
-        core.out.extend((!is_repeated).then_some(Effect::Event(Count::Transferring)));
-        Dialler::begin(core, env).map(Box::new).map(Self::Dialled).ok_or_else(|| refused::because(404, "no route"))
+        core.effects.extend((!is_repeated).then_some(Effect::Event(Count::Transferring)));
+        Dialler::begin_next_attempt(core, context)
+            .map(Box::new)
+            .map(Self::Dialled)
+            .ok_or_else(|| refused::end_cause(status::NOT_FOUND, "no route"))
     }
 }
 
 impl TransferringState {
     /// Handles a REFER that we follow ourselves: sends 202 and the first NOTIFY, or a rejection.
-    pub(super) fn refer(
+    pub(super) fn follow_refer(
         call: Box<ConnectedCall>,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         request: &IncomingRequest,
     ) -> State {
-        if local::refuse_unknown(core, env, request.server, &request.message, &["norefersub"]) {
+        if local::reject_unknown_extensions(core, context, request.server, &request.message, &["norefersub"]) {
             return State::Connected(call);
         }
         // Its sender tries again, so this is not worth a CDR.
         if core.change.replacement.is_some() || core.change.transfer.is_some() {
-            core.refuse(env, request.server, 491);
+            core.respond_with_status(context, request.server, status::REQUEST_PENDING);
             return State::Connected(call);
         }
-        match accept(core, env, &call, request) {
+        match accept_refer(core, context, &call, request) {
             Ok(Some(target)) => State::Transferring(Box::new(Self { call, target, until: None })),
             Ok(None) => State::Connected(call),
             Err(why) => {
-                refused::reject(core, env, request, &why);
+                refused::reject_refer(core, context, request, &why);
                 State::Connected(call)
             }
         }
     }
 
     /// Begins the transfer that a local party has chosen, or that a takeover has interrupted.
-    pub(crate) fn begin(call: Box<ConnectedCall>, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
-        match PendingTransferTarget::call(core, env, &call) {
+    pub(crate) fn begin_transfer(
+        call: Box<ConnectedCall>,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+    ) -> State {
+        match PendingTransferTarget::call_target(core, context, &call) {
             Ok(target) => {
-                let seconds = core.action().map(|(_, it)| it.ring_seconds).filter(|seconds| *seconds > 0);
-                let until = seconds.map(|seconds| env.now.mono + Duration::from_secs(seconds.into()));
+                let seconds = core.running_action().map(|(_, it)| it.ring_seconds).filter(|seconds| *seconds > 0);
+                let until = seconds.map(|seconds| context.now.mono + Duration::from_secs(seconds.into()));
                 State::Transferring(Box::new(Self { call, target, until }))
             }
-            Err(why) => refuse(call, core, env, &why),
+            Err(why) => refuse_transfer(call, core, context, &why),
         }
     }
 
     /// The attempts that are being dialled.
-    pub(crate) fn attempts(&self) -> impl Iterator<Item = &CallAttempt> {
+    pub(crate) fn dialled_attempts(&self) -> impl Iterator<Item = &CallAttempt> {
         let dialling = if let PendingTransferTarget::Dialled(dialling) = &self.target { Some(dialling) } else { None };
-        dialling.into_iter().flat_map(|dialling| dialling.attempts())
+        dialling.into_iter().flat_map(|dialling| dialling.current_attempts())
     }
 
     pub(super) fn poll_timeout(&self, core: &CommonState) -> Option<Instant> {
@@ -141,99 +161,135 @@ impl TransferringState {
     pub(super) fn on_event(
         mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         event: StateMachineEvent,
     ) -> State {
-        let is_due = |at: Instant| matches!(event, StateMachineEvent::Timer) && at <= env.now.mono;
-        if self.until.take_if(|until| is_due(*until)).is_some() && self.attempts().all(|it| !it.flags.is_emergency) {
-            self.cancel(core, env, &EndCause::new(480, 19, EndedBy::Switch, "no answer"));
-            return fail(self.call, core, env, 480);
+        let is_due = |at: Instant| matches!(event, StateMachineEvent::Timer) && at <= context.now.mono;
+        if self.until.take_if(|until| is_due(*until)).is_some()
+            && self.dialled_attempts().all(|it| !it.flags.is_emergency)
+        {
+            self.cancel_dialling(
+                core,
+                context,
+                &EndCause::new(status::TEMPORARILY_UNAVAILABLE, q850::NO_ANSWER, EndedBy::Switch, "no answer"),
+            );
+            return fail_transfer(self.call, core, context, status::TEMPORARILY_UNAVAILABLE);
         }
         if matches!(event, StateMachineEvent::Timer) && action::overrides_dialling(core) {
-            return State::Connected(self.suspend(core, env));
+            return State::Connected(self.suspend_dialling(core, context));
         }
         match (&mut self.target, &event) {
             (PendingTransferTarget::Dialled(dialling), _)
-                if dialling.awaits(&event) || dialling.poll_timeout().is_some_and(is_due) =>
+                if dialling.awaits_event(&event) || dialling.poll_timeout().is_some_and(is_due) =>
             {
-                let progress = dialling.on_event(core, env, event);
-                self.follow(core, env, progress)
+                let progress = dialling.on_event(core, context, event);
+                self.follow_dial_progress(core, context, progress)
             }
             (PendingTransferTarget::Linked(link), StateMachineEvent::Response { about, message })
                 if about.client == link.client =>
             {
-                match message.code().unwrap_or(0) {
-                    180 => {
-                        link.until = env.now.mono + env.settings.max_ring + attended::REPLACES_TIMEOUT;
-                        self.follow(core, env, DialProgress::Rings(180))
-                    }
-                    0..200 => State::Transferring(Box::new(self)),
-                    200..300 => {
-                        let party = JoiningParty { side: link.side, invite: Some(link.client), attempt: None };
-                        let (leg, answer) = (attended::new_leg(core, env, link.client, message), message.sdp());
-                        connect(core, env, &self.call, party, (leg, Some(link.media.clone()), answer), Some(message))
-                            .unwrap_or_else(|_| refuse(self.call, core, env, &not_linked(488)))
-                    }
-                    488 | 606 if codecs::widen(core, env, Some(&link.media), None) => State::Connected(self.call),
-                    code => refuse(self.call, core, env, &not_linked(code)),
-                }
+                self.on_link_response(core, context, message)
             }
             (PendingTransferTarget::Linked(link), StateMachineEvent::Lost { about, .. })
                 if about.client == link.client =>
             {
-                refuse(self.call, core, env, &not_linked(408))
+                refuse_transfer(self.call, core, context, &not_linked(status::REQUEST_TIMEOUT))
             }
             (PendingTransferTarget::Linked(link), _) if is_due(link.until) => {
-                abandoned_invite::give_up(core, env, link.client, None);
-                refuse(self.call, core, env, &not_linked(408))
+                abandoned_invite::abandon_invite(core, context, link.client, None);
+                refuse_transfer(self.call, core, context, &not_linked(status::REQUEST_TIMEOUT))
             }
             // The early dialog of an INVITE that has been cancelled.
             (_, StateMachineEvent::Request(request)) if request.path > 0 => {
-                fork::answer_locally(core, env, request);
+                fork::answer_locally(core, context, request);
                 State::Transferring(Box::new(self))
             }
             (_, StateMachineEvent::Request(IncomingRequest { message, side, .. }))
                 if core.is_program_dialling()
                     && (message.to_tag().is_none()
-                        || message.method() == Method::Refer && refer::policy(core, *side) != Referral::Refuse) =>
+                        || message.method() == Method::Refer
+                            && refer::referral_policy(core, *side) != Referral::Refuse) =>
             {
-                self.suspend(core, env).on_event(core, env, event)
+                self.suspend_dialling(core, context).on_event(core, context, event)
             }
-            _ => self.pass(core, env, event),
+            _ => self.pass_to_connected_call(core, context, event),
         }
     }
 
-    fn cancel(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>, ending: &EndCause) {
+    /// Handles the response of the call that an attended transfer joins.
+    fn on_link_response(
+        mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        message: &Message,
+    ) -> State {
+        let PendingTransferTarget::Linked(link) = &mut self.target else { return State::Transferring(Box::new(self)) };
+        match message.code().unwrap_or(0) {
+            status::RINGING => {
+                link.until = context.now.mono + context.settings.max_ring + attended::REPLACES_TIMEOUT;
+                self.follow_dial_progress(core, context, DialProgress::Rings(status::RINGING))
+            }
+            0..200 => State::Transferring(Box::new(self)),
+            200..300 => {
+                let party = JoiningParty { side: link.side, invite: Some(link.client), attempt: None };
+                let leg = attended::new_leg(core, context, link.client, message);
+                let answer = message.sdp();
+                connect_new_party(
+                    core,
+                    context,
+                    &self.call,
+                    party,
+                    (leg, Some(link.media.clone()), answer),
+                    Some(message),
+                )
+                .unwrap_or_else(|_| refuse_transfer(self.call, core, context, &not_linked(status::NOT_ACCEPTABLE_HERE)))
+            }
+            status::NOT_ACCEPTABLE_HERE | status::NOT_ACCEPTABLE_ANYWHERE
+                if codecs::retry_with_more_codecs(core, context, Some(&link.media), None) =>
+            {
+                State::Connected(self.call)
+            }
+            code => refuse_transfer(self.call, core, context, &not_linked(code)),
+        }
+    }
+
+    fn cancel_dialling(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>, ending: &EndCause) {
         if let PendingTransferTarget::Dialled(dialling) = &self.target {
-            dialling.close(core, env, ending);
-            dialling.give_up(core, env, None);
+            dialling.close_attempt_rows(core, context, ending);
+            dialling.abandon_attempts(core, context, None);
         }
         // The next attempt may need the channel before the cancelled INVITE has ended.
-        self.attempts().for_each(|attempt| core.resources.release_egress(&mut core.out, attempt.number));
-        core.forget_paths(env);
+        self.dialled_attempts().for_each(|attempt| core.resources.release_egress(&mut core.effects, attempt.number));
+        core.drop_early_dialogs(context);
     }
 
     /// Cancels the dialling of a menu or queue, because its caller is changing. It dials again once the call is ready.
-    fn suspend(self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Box<ConnectedCall> {
-        self.cancel(core, env, &EndCause::cancelled());
+    fn suspend_dialling(self, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> Box<ConnectedCall> {
+        self.cancel_dialling(core, context, &EndCause::cancelled());
         core.setup.route = None;
-        core.change.transfer.take().into_iter().for_each(|transfer| progress::restore_relay(core, env, *transfer));
-        reinvite::on_timer(core, env);
-        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+        core.change.transfer.take().into_iter().for_each(|transfer| progress::restore_relay(core, context, *transfer));
+        reinvite::on_timer(core, context);
+        core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         self.call
     }
 
     /// Passes an event to the established call. If that ends the call, the new leg ends too.
-    fn pass(self, core: &mut CommonState, env: &NodeContextWithTime<'_>, event: StateMachineEvent) -> State {
-        let (before, had_left) = (core.out.len(), self.call.left.is_some());
+    fn pass_to_connected_call(
+        self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        event: StateMachineEvent,
+    ) -> State {
+        let before = core.effects.len();
+        let had_left = self.call.departed_party.is_some();
         let offerer = if let StateMachineEvent::Request(request) = &event {
             Some((request.side, core.media.codec_of(request.side)))
         } else {
             None
         };
-        let stays = core.change.transfer.as_ref().map(|transfer| transfer.by.other()).unwrap_or_default();
+        let stays = core.change.transfer.as_ref().map(|transfer| transfer.replaced_side.other()).unwrap_or_default();
         let former_sdp = core.media.legs[stays.index()].remote.clone();
-        let state = self.call.on_event(core, env, event);
+        let state = self.call.on_event(core, context, event);
         if let State::Connected(call) = state {
             let state = Box::new(Self { call, target: self.target, until: self.until });
             // The ringing party may not have been offered the caller's new codec.
@@ -241,68 +297,86 @@ impl TransferringState {
                 && core.is_program_dialling()
                 && core.media.codec_of(side) != codec
                 && state
-                    .attempts()
+                    .dialled_attempts()
                     .flat_map(|attempt| &attempt.media)
                     .any(|media| !media.has_offered(side.other(), core.media.codec_of(side)))
             {
-                return State::Connected(state.suspend(core, env));
+                return State::Connected(state.suspend_dialling(core, context));
             }
-            if let Some((side, _)) = state.call.left.filter(|_| !had_left) {
+            if let Some((side, _)) = state.call.departed_party
+                && !had_left
+            {
                 // The keys of the new party's early media come with its SDP.
-                if state.attempts().flat_map(|attempt| &attempt.media).any(|media| !media.offers_plain(side)) {
+                if state
+                    .dialled_attempts()
+                    .flat_map(|attempt| &attempt.media)
+                    .any(|media| !media.offers_plain_rtp(side))
+                {
                     core.media.block_early_media();
                 }
-                progress::play(core, env, state.attempts().next());
+                progress::play_to_remaining_party(core, context, state.dialled_attempts().next());
             }
             // An exchange configures the relay from the SDP of the party that is being replaced.
             if core.media.legs[stays.index()].remote != former_sdp
-                && core.change.transfer.as_mut().and_then(|transfer| transfer.early.take()).is_some()
+                && core.change.transfer.as_mut().and_then(|transfer| transfer.early_sdp.take()).is_some()
             {
-                progress::play(core, env, state.attempts().next());
+                progress::play_to_remaining_party(core, context, state.dialled_attempts().next());
             }
             return State::Transferring(state);
         }
-        core.paths.truncate(1);
+        core.leg_pairs.truncate(1);
         match &self.target {
             PendingTransferTarget::Dialled(dialling) => {
                 // Write the new leg's CDR row before the final one, without reordering the SIP messages.
-                let end = core.out.split_off(before);
-                dialling.close(core, env, &EndCause::cancelled());
-                core.out.extend(end);
-                dialling.give_up(core, env, None);
+                let end = core.effects.split_off(before);
+                dialling.close_attempt_rows(core, context, &EndCause::cancelled());
+                core.effects.extend(end);
+                dialling.abandon_attempts(core, context, None);
             }
-            PendingTransferTarget::Linked(link) => abandoned_invite::give_up(core, env, link.client, None),
+            PendingTransferTarget::Linked(link) => abandoned_invite::abandon_invite(core, context, link.client, None),
         }
         state
     }
 
-    fn follow(mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, progress: DialProgress) -> State {
+    fn follow_dial_progress(
+        mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        progress: DialProgress,
+    ) -> State {
         match (progress, &mut self.target) {
             (DialProgress::Rings(code), _) => {
-                progress::report(core, env, code);
-                progress::play(core, env, self.attempts().next());
+                progress::report_status(core, context, code);
+                progress::play_to_remaining_party(core, context, self.dialled_attempts().next());
             }
             (DialProgress::Answered(mut answer), PendingTransferTarget::Dialled(dialling)) => {
-                let (path, side) = (core.paths.swap_remove(answer.path), answer.attempt.side());
+                let path = core.leg_pairs.swap_remove(answer.path);
+                let side = answer.attempt.new_leg_side();
                 let new =
-                    (Some(path.leg(side).clone()), answer.attempt.media.take(), answer.sdp.clone().or(path.early));
+                    (Some(path.leg(side).clone()), answer.attempt.media.take(), answer.sdp.clone().or(path.early_sdp));
                 let party = JoiningParty { side, invite: Some(answer.attempt.client), attempt: Some(&answer.attempt) };
-                let progress = match connect(core, env, &self.call, party, new, answer.message.as_deref()) {
+                let progress = match connect_new_party(core, context, &self.call, party, new, answer.message.as_deref())
+                {
                     Ok(state) => return state,
-                    Err(error) => dialling.reject(core, env, answer, error),
+                    Err(error) => dialling.continue_after_unusable_answer(core, context, answer, error),
                 };
-                return self.follow(core, env, progress);
+                return self.follow_dial_progress(core, context, progress);
             }
             (DialProgress::Failed(failed), _) => {
-                core.forget_paths(env);
-                core.resources.release_egress(&mut core.out, failed.attempt.number);
-                core.fail_attempt(env, &failed.attempt, &failed.ending);
-                if matches!(failed.failure.code(), 488 | 606)
-                    && codecs::widen(core, env, failed.attempt.media.as_deref(), Some(&failed.attempt.callee()))
+                core.drop_early_dialogs(context);
+                core.resources.release_egress(&mut core.effects, failed.attempt.number);
+                core.fail_attempt(context, &failed.attempt, &failed.ending);
+                if matches!(failed.failure.code(), status::NOT_ACCEPTABLE_HERE | status::NOT_ACCEPTABLE_ANYWHERE)
+                    && codecs::retry_with_more_codecs(
+                        core,
+                        context,
+                        failed.attempt.media.as_deref(),
+                        Some(&failed.attempt.callee()),
+                    )
                 {
                     return State::Connected(self.call);
                 }
-                return fail(self.call, core, env, failed.failure.reject().code);
+                return fail_transfer(self.call, core, context, failed.failure.reject().code);
             }
             (DialProgress::Pending | DialProgress::Answered(_), _) => {}
         }
@@ -312,95 +386,124 @@ impl TransferringState {
 
 /// Accepts a REFER and begins its new leg. Returns `None` if that must wait for an exchange or a takeover, and so
 /// begins when the call is ready. The transferor may hang up meanwhile.
-fn accept(
+fn accept_refer(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
     request: &IncomingRequest,
 ) -> Result<Option<PendingTransferTarget>, EndCause> {
     let IncomingRequest { server, side, ref message, .. } = *request;
-    let asked = refer::read(core, env, side, message).map_err(refused::unreadable)?;
+    let asked = refer::parse_refer(core, context, side, message).map_err(refused::end_cause_for_invalid_refer)?;
     let id = message.cseq().map_or(0, |cseq| cseq.number);
-    let subscription = asked.subscribes.then_some(ReferSubscription { side, id, notified: 0 });
+    let subscription = asked.subscribes.then_some(ReferSubscription { side, id, notified_status: 0 });
     core.change.transfer = Some(Transfer::new(side, Some(message.clone()), subscription));
-    let target = if core.blocks_transfer() || core.takeover.unmoved.contains(&true) {
+    let target = if core.blocks_transfer() || core.takeover.is_leg_unmoved.contains(&true) {
         None
     } else {
-        Some(PendingTransferTarget::call(core, env, call).inspect_err(|_| core.change.transfer = None)?)
+        Some(PendingTransferTarget::call_target(core, context, call).inspect_err(|_| core.change.transfer = None)?)
     };
-    refer::accept(core, env, server, side, &asked);
-    progress::report(core, env, 100);
+    refer::accept_refer(core, context, server, side, &asked);
+    progress::report_status(core, context, status::TRYING);
     Ok(target)
 }
 
 fn not_linked(code: u16) -> EndCause {
-    refused::because(code, if code == 488 { "incompatible media" } else { "other call unavailable" })
+    refused::end_cause(
+        code,
+        if code == status::NOT_ACCEPTABLE_HERE { "incompatible media" } else { "other call unavailable" },
+    )
 }
 
-/// Like [`fail`], for a transfer that has no attempt whose CDR row would give the reason.
-fn refuse(call: Box<ConnectedCall>, core: &mut CommonState, env: &NodeContextWithTime<'_>, why: &EndCause) -> State {
-    let by = core.change.transfer.as_ref().map(|transfer| transfer.by).unwrap_or_default();
-    match steps::current(core, env, by) {
+/// Like [`fail_transfer`], for a transfer that has no attempt whose CDR row would give the reason.
+fn refuse_transfer(
+    call: Box<ConnectedCall>,
+    core: &mut CommonState,
+    context: &NodeContextWithTime<'_>,
+    why: &EndCause,
+) -> State {
+    let by = core.change.transfer.as_ref().map(|transfer| transfer.replaced_side).unwrap_or_default();
+    match steps::current_step(core, context, by) {
         Some(IvrStep::Join(refer) | IvrStep::Dial(IvrDialTarget::Referred(refer))) => {
-            refused::record_refer(core, env, by, &refer, why)
+            refused::record_refer(core, context, by, &refer, why)
         }
-        Some(IvrStep::Dial(IvrDialTarget::Number(number))) => refused::record(core, env, by, &number, why),
-        Some(IvrStep::Dial(IvrDialTarget::Destination(to))) => refused::record_onward(core, env, (&call, by), &to, why),
+        Some(IvrStep::Dial(IvrDialTarget::Number(number))) => {
+            refused::record_rejected_call(core, context, by, &number, why)
+        }
+        Some(IvrStep::Dial(IvrDialTarget::Destination(to))) => {
+            refused::record_onward(core, context, (&call, by), &to, why)
+        }
         _ => {}
     }
-    fail(call, core, env, why.code)
+    fail_transfer(call, core, context, why.code)
 }
 
 /// Ends a failed transfer and notifies the transferor. The call continues unless the transferor has hung up.
-fn fail(call: Box<ConnectedCall>, core: &mut CommonState, env: &NodeContextWithTime<'_>, code: u16) -> State {
+fn fail_transfer(
+    call: Box<ConnectedCall>,
+    core: &mut CommonState,
+    context: &NodeContextWithTime<'_>,
+    code: u16,
+) -> State {
     core.setup.route = None;
     core.free_spare_ports();
-    progress::report(core, env, code);
-    let is_requested = action::on_failed_transfer(core, env, code)
+    progress::report_status(core, context, code);
+    let is_requested = action::on_failed_transfer(core, context, code)
         || core.change.transfer.as_ref().is_some_and(|it| it.refer.is_some());
     // If others have joined, the bridge replaces a transferor that has left.
-    let has_company = call.left.is_some() && core.media.has_company();
-    if let Some(transfer) = core.change.transfer.as_mut().filter(|_| has_company && is_requested) {
-        (transfer.refer, transfer.subscription, transfer.early) = (None, None, None);
-    } else if let Some(transfer) = core.change.transfer.take().filter(|_| call.left.is_none()) {
+    let has_company = call.departed_party.is_some() && core.media.has_speaking_member();
+    if let Some(transfer) = core.change.transfer.as_mut()
+        && has_company
+        && is_requested
+    {
+        transfer.refer = None;
+        transfer.subscription = None;
+        transfer.early_sdp = None;
+    } else if let Some(transfer) = core.change.transfer.take()
+        && call.departed_party.is_none()
+    {
         if !is_requested {
-            steps::finish(core, env, transfer.by, IvrStepOutcome::Failed("onward leg failed"));
+            steps::finish_step(core, context, transfer.replaced_side, IvrStepOutcome::Failed("onward leg failed"));
         }
-        progress::restore_relay(core, env, *transfer);
+        progress::restore_relay(core, context, *transfer);
     }
-    call.unless_left(core, env)
+    call.end_cause_unless_party_left(core, context)
 }
 
 /// Applies the SDP answer of the new party to the media that was offered to it, joins its leg and re-invites the
 /// remaining party. On error the call is unchanged, and the new leg is ended.
-fn connect(
+fn connect_new_party(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
     party: JoiningParty<'_>,
     (leg, media, sdp): (Option<Leg>, Option<Box<Media>>, Option<Bytes>),
     response: Option<&Message>,
 ) -> Result<State, SdpError> {
-    let (side, stays, invite) = (party.side, party.side.other(), party.invite.unwrap_or_default());
-    let sent_sdp =
-        core.media.last(stays).filter(|_| core.paths[0].leg(side).is_local() && core.change.reinvite.is_none());
+    let side = party.side;
+    let stays = party.side.other();
+    let invite = party.invite.unwrap_or_default();
+    let replaces_local_party = core.leg_pairs[0].leg(side).is_local() && core.change.reinvite.is_none();
+    let sent_sdp = if replaces_local_party { core.media.last_sent_sdp(stays) } else { None };
     let former_codec = sent_sdp.as_ref().and_then(|_| core.media.codec_of(stays));
-    core.paths.truncate(1);
+    core.leg_pairs.truncate(1);
     let new = leg.zip(media.zip(sdp)).ok_or(SdpError::NoOffer);
-    let adopted = new.and_then(|(leg, (media, sdp))| core.media.adopt(&mut core.out, *media, &sdp).map(|()| leg));
+    let adopted = new.and_then(|(leg, (media, sdp))| {
+        core.media.adopt_answer_of_new_leg(&mut core.effects, *media, &sdp).map(|()| leg)
+    });
     let leg = adopted.inspect_err(|_| match response {
-        Some(response) => abandoned_invite::end_fork(core, env, invite, response),
-        None => core.refuse(env, invite, 488),
+        Some(response) => abandoned_invite::end_unwanted_fork(core, context, invite, response),
+        None => core.respond_with_status(context, invite, status::NOT_ACCEPTABLE_HERE),
     })?;
-    let call = join(core, env, party, Some((call, leg)));
-    let keeps_audio = |core: &CommonState| sent_sdp.clone().is_some_and(|sdp| core.media.keeps_audio(stays, sdp));
+    let call = join_party(core, context, party, Some((call, leg)));
+    let keeps_audio =
+        |core: &CommonState| sent_sdp.clone().is_some_and(|sdp| core.media.keeps_audio_without_reinvite(stays, sdp));
     let may_be_rejected = keeps_audio(core);
     // Some phones accept a change from G.722 but then lose their audio, and transcoding it is cheap.
     let is_transcoded = !may_be_rejected
         && former_codec == Some(Codec::G722)
-        && core.media.keep_codec(&mut core.out, env, stays, Codec::G722).is_some();
-    let reinvite = TransferReinvite { may_be_rejected, former_codec, ..TransferReinvite::new(stays, env.now.mono) };
+        && core.media.transcode_to_keep_codec(&mut core.effects, context, stays, Codec::G722).is_some();
+    let reinvite = TransferReinvite { may_be_rejected, former_codec, ..TransferReinvite::new(stays, context.now.mono) };
     core.change.reinvite = (!(is_transcoded && keeps_audio(core))).then_some(reinvite);
-    reinvite::on_timer(core, env);
+    reinvite::on_timer(core, context);
     Ok(State::Connected(Box::new(call)))
 }

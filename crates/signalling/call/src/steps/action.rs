@@ -1,7 +1,7 @@
 //! The actions that the API requests, as steps. An action is for one party, and takes precedence over the program of
 //! the other side. It is authorised when it starts, because an earlier action may have changed the parties.
 
-use super::{IvrDialTarget, IvrStep, IvrStepOutcome, begin};
+use super::{IvrDialTarget, IvrStep, IvrStepOutcome, begin_step};
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::event::StateMachineEvent;
@@ -13,6 +13,7 @@ use crate::records::answered::ConnectedCall;
 use crate::records::charging::CdrCalleeFields;
 use proto::{ActionKind, ActionState, BridgeReport, CallAction};
 use schema::Destination;
+use sip::status;
 use std::time::Duration;
 
 /// How long a placed call waits for its next action. Its client may have failed, and the call is being charged.
@@ -23,26 +24,27 @@ const IDLE_TIMEOUT_AFTER_FAILED_ACTION: Duration = Duration::from_secs(5);
 const JOIN_ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Queues an action; `false` if the call has too many.
-pub(crate) fn add(core: &mut CommonState, action: CallAction) -> bool {
-    core.out.push_back(Effect::Checkpoint(if core.setup.invite.is_some() {
+pub(crate) fn queue_action(core: &mut CommonState, action: CallAction) -> bool {
+    core.effects.push_back(Effect::Checkpoint(if core.setup.invite.is_some() {
         CheckpointKind::Provisional
     } else {
         CheckpointKind::SessionChanged
     }));
-    core.actions.get_or_insert_default().add(action)
+    core.actions.get_or_insert_default().add_action(action)
 }
 
 /// Queues the transfer that the service of the stream on `side` asks for; `false` if the call has too many actions.
-pub(super) fn hand_over(core: &mut CommonState, side: MediaSide, to: &Destination) -> bool {
-    let (kind, is_for_caller) = (ActionKind::Transfer.into(), Some(side == MediaSide::B));
+pub(super) fn queue_stream_transfer(core: &mut CommonState, side: MediaSide, to: &Destination) -> bool {
+    let kind = ActionKind::Transfer.into();
+    let is_for_caller = Some(side == MediaSide::B);
     // Its session is over, so the stream must start again if the transfer fails.
-    core.media.set_stream(&mut core.out, None);
-    add(core, CallAction { kind, is_for_caller, argument: to.to_string(), ..CallAction::default() })
+    core.media.set_stream(&mut core.effects, None);
+    queue_action(core, CallAction { kind, is_for_caller, argument: to.to_string(), ..CallAction::default() })
 }
 
 /// The step of the action that runs in place of `side`.
-pub(super) fn step(core: &CommonState, side: MediaSide) -> Option<IvrStep> {
-    let (_, action) = core.action().filter(|(own, _)| *own == side)?;
+pub(super) fn current_step(core: &CommonState, side: MediaSide) -> Option<IvrStep> {
+    let (_, action) = core.running_action().filter(|(own, _)| *own == side)?;
     let argument = action.argument.as_str();
     Some(match action.kind() {
         ActionKind::Play => IvrStep::Play(argument.into()),
@@ -51,20 +53,20 @@ pub(super) fn step(core: &CommonState, side: MediaSide) -> Option<IvrStep> {
         }
         ActionKind::Collect => IvrStep::Wait(Duration::from_secs(action.timeout_seconds.into())),
         ActionKind::Transfer if core.program(side).is_some() => {
-            IvrStep::Dial(IvrDialTarget::Destination(destination(argument)?))
+            IvrStep::Dial(IvrDialTarget::Destination(transfer_destination(argument)?))
         }
-        ActionKind::Transfer => IvrStep::Dial(IvrDialTarget::Number(dialled(argument)?.to_owned())),
+        ActionKind::Transfer => IvrStep::Dial(IvrDialTarget::Number(dialled_target(argument)?.to_owned())),
         ActionKind::Join | ActionKind::Listen | ActionKind::Hangup => return None,
     })
 }
 
 /// A transfer's target as a program needs it, which has no dial plan.
-fn destination(target: &str) -> Option<Destination> {
+fn transfer_destination(target: &str) -> Option<Destination> {
     if target.starts_with('+') { target.parse().ok().map(Destination::Number) } else { target.parse().ok() }
 }
 
 /// What a party dials to reach `target`; `None` for a destination that only a DID can lead to.
-pub(crate) fn dialled(target: &str) -> Option<&str> {
+pub(crate) fn dialled_target(target: &str) -> Option<&str> {
     match target.split_once(':') {
         Some(("user" | "number", name)) => name.split('@').next(),
         Some(_) => None,
@@ -74,15 +76,21 @@ pub(crate) fn dialled(target: &str) -> Option<&str> {
 
 /// Whether an action plays or collects in place of `side`, so that it gets the outcomes of that side's steps.
 pub(super) fn has_floor(core: &CommonState, side: MediaSide) -> bool {
-    core.action().is_some_and(|(own, it)| own == side && matches!(it.kind(), ActionKind::Play | ActionKind::Collect))
+    core.running_action()
+        .is_some_and(|(own, it)| own == side && matches!(it.kind(), ActionKind::Play | ActionKind::Collect))
 }
 
 /// Moves that action past a step's `outcome`.
-pub(super) fn next(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, outcome: &IvrStepOutcome) {
-    let has_prompted = matches!(step(core, side), Some(IvrStep::Collect(_)));
+pub(super) fn advance_past_outcome(
+    core: &mut CommonState,
+    context: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    outcome: &IvrStepOutcome,
+) {
+    let has_prompted = matches!(current_step(core, side), Some(IvrStep::Collect(_)));
     let Some(actions) = &mut core.actions else { return };
     actions.until = None;
-    let Some(action) = actions.pending() else { return };
+    let Some(action) = actions.pending_action() else { return };
     let continues = if let IvrStepOutcome::Digit(key) = *outcome {
         action.digits.extend((key != '#').then_some(key));
         key != '#' && action.digits.len() < action.max_digits as usize
@@ -91,66 +99,66 @@ pub(super) fn next(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: 
     };
     if continues {
         action.set_state(ActionState::Collecting);
-        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
-        begin(core, env, side, Ok(()));
+        core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+        begin_step(core, context, side, Ok(()));
     } else {
-        end(core, Ok(()));
-        resume(core, env, side);
+        end_action(core, Ok(()));
+        resume_party(core, context, side);
     }
 }
 
-fn end(core: &mut CommonState, result: Result<(), (u16, &str)>) {
+fn end_action(core: &mut CommonState, result: Result<(), (u16, &str)>) {
     core.end_action(result);
-    core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+    core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     core.report_actions();
 }
 
 /// Gives `side` back to its party or program.
-fn resume(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) {
-    begin(core, env, side, Ok(()));
-    core.media.end_interruption(&mut core.out, side);
+fn resume_party(core: &mut CommonState, context: &NodeContextWithTime<'_>, side: MediaSide) {
+    begin_step(core, context, side, Ok(()));
+    core.media.end_interruption(&mut core.effects, side);
 }
 
 /// Starts the next action of a call that is ready for a step, and ends a placed call that has nothing left to do.
-pub(super) fn advance(
+pub(super) fn start_next_action(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
 ) -> Option<StateMachineEvent> {
     core.actions.as_ref()?;
     core.report_actions();
-    if core.action().is_some() {
-        return await_admission(core, env);
+    if core.running_action().is_some() {
+        return await_admission(core, context);
     }
     // It would leave a message of silence.
-    if core.is_placed() && core.trunk_at(MediaSide::B).is_some_and(|trunk| trunk.voicemail().is_some()) {
+    if core.is_placed_by_api() && core.trunk_on_side(MediaSide::B).is_some_and(|trunk| trunk.voicemail().is_some()) {
         return Some(StateMachineEvent::Hangup { reason: "party is not a person" });
     }
     let can_start = has_ready_party(core) && core.change.transfer.is_none();
-    let is_idle = core.is_placed() && !core.media.has_company() && !core.has_emergency_service();
+    let is_idle = core.is_placed_by_api() && !core.media.has_speaking_member() && !core.has_emergency_service();
     let actions = core.actions.as_mut()?;
-    if let Some(action) = actions.pending().filter(|_| can_start).cloned() {
+    if can_start && let Some(action) = actions.pending_action().cloned() {
         actions.until = None;
-        if let Err(reason) = start(core, env, call, &action) {
-            end(core, Err((0, reason)));
+        if let Err(reason) = start_action(core, context, call, &action) {
+            end_action(core, Err((0, reason)));
         }
         return Some(StateMachineEvent::Timer);
     }
     let has_failed = actions.all.last().is_some_and(|last| last.state() == ActionState::Failed);
     let wait = if has_failed { IDLE_TIMEOUT_AFTER_FAILED_ACTION } else { NEXT_API_ACTION_TIMEOUT };
-    actions.until = is_idle.then(|| actions.until.unwrap_or(env.now.mono + wait));
+    actions.until = is_idle.then(|| actions.until.unwrap_or(context.now.mono + wait));
     let was_for_bridge = actions.all.last().is_some_and(|last| {
         matches!(last.kind(), ActionKind::Join | ActionKind::Listen) && last.state() == ActionState::Done
     });
     if is_idle && was_for_bridge {
         return Some(StateMachineEvent::Hangup { reason: "bridge ended" });
     }
-    (actions.until? <= env.now.mono).then_some(StateMachineEvent::Hangup { reason: "no further action" })
+    (actions.until? <= context.now.mono).then_some(StateMachineEvent::Hangup { reason: "no further action" })
 }
 
 /// Whether the next action is a transfer or hangup that only the dialling of a menu or queue keeps from starting.
 pub(crate) fn overrides_dialling(core: &mut CommonState) -> bool {
-    let next = core.actions.as_mut().and_then(|actions| actions.pending()).map(|action| action.kind());
+    let next = core.actions.as_mut().and_then(|actions| actions.pending_action()).map(|action| action.kind());
     matches!(next, Some(ActionKind::Transfer | ActionKind::Hangup))
         && core.is_program_dialling()
         && has_ready_party(core)
@@ -158,52 +166,52 @@ pub(crate) fn overrides_dialling(core: &mut CommonState) -> bool {
 
 /// A placed call that has reached a menu or a queue waits for a person.
 fn has_ready_party(core: &CommonState) -> bool {
-    core.paths[0].legs.iter().any(|leg| !leg.is_local()) && core.media.open_offer().is_none()
+    core.leg_pairs[0].legs.iter().any(|leg| !leg.is_local()) && core.media.open_offer().is_none()
 }
 
 /// Fails with the reason for the action's result.
-fn start(
+fn start_action(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
     action: &CallAction,
 ) -> Result<(), &'static str> {
-    if (core.is_emergency() || core.has_emergency_service()) && !core.is_placed() {
+    if (core.is_emergency() || core.has_emergency_service()) && !core.is_placed_by_api() {
         return Err("emergency call");
     }
     let side = acting_side(core, call, action);
     match action.kind() {
-        ActionKind::Play | ActionKind::Collect => take_floor(core, env, side?)?,
+        ActionKind::Play | ActionKind::Collect => take_floor(core, context, side?)?,
         ActionKind::Transfer => {
-            check_transfer(core, env, call, side?, action)?;
+            check_transfer(core, context, call, side?, action)?;
             core.change.transfer = Some(Transfer::new(side?, None, None));
         }
         // The links between calls must form a tree.
-        ActionKind::Join | ActionKind::Listen if core.is_placed() && core.media.members().is_empty() => {}
+        ActionKind::Join | ActionKind::Listen if core.is_placed_by_api() && core.media.bridge_members().is_empty() => {}
         ActionKind::Join | ActionKind::Listen => {
             return Err("only a placed call can join");
         }
         ActionKind::Hangup => {
-            end(core, Ok(()));
+            end_action(core, Ok(()));
             core.events.push_back(StateMachineEvent::Hangup { reason: "hangup action" });
             return Ok(());
         }
     }
     let side = side?;
-    if let Some(action) = core.actions.as_mut().and_then(|actions| actions.pending()) {
+    if let Some(action) = core.actions.as_mut().and_then(|actions| actions.pending_action()) {
         action.is_for_caller = Some(side == MediaSide::B);
         action.set_state(ActionState::Running);
     }
-    core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
-    begin(core, env, side, Ok(()));
+    core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+    begin_step(core, context, side, Ok(()));
     Ok(())
 }
 
 /// The side opposite the party that an action is for. An account acts only in place of its own party, which pays for a
 /// transfer, but it may also play to that party.
 fn acting_side(core: &CommonState, call: &ConnectedCall, action: &CallAction) -> Result<MediaSide, &'static str> {
-    let local = SIDES.into_iter().find(|side| core.paths[0].leg(*side).is_local());
-    let is_own = SIDES.map(|side| action.account.as_deref() == Some(&*call.account_at(core, side)));
+    let local = SIDES.into_iter().find(|side| core.leg_pairs[0].leg(*side).is_local());
+    let is_own = SIDES.map(|side| action.account.as_deref() == Some(&*call.account_on_side(core, side)));
     let own = (is_own[0] != is_own[1]).then(|| SIDES[usize::from(is_own[1])]);
     let named = action.is_for_caller.map(|is_for_caller| SIDES[usize::from(is_for_caller)]);
     let side = named.or(local).or(own).ok_or("the call has two parties; choose one with `party`")?;
@@ -217,102 +225,118 @@ fn acting_side(core: &CommonState, call: &ConnectedCall, action: &CallAction) ->
 }
 
 /// Lets the switch play and take digits in place of `side`.
-fn take_floor(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> Result<(), &'static str> {
-    if core.paths[0].leg(side).is_local() {
-        let is_free = matches!(super::current(core, env, side), Some(IvrStep::Stream(_))) || core.is_placed();
+fn take_floor(core: &mut CommonState, context: &NodeContextWithTime<'_>, side: MediaSide) -> Result<(), &'static str> {
+    if core.leg_pairs[0].leg(side).is_local() {
+        let is_free =
+            matches!(super::current_step(core, context, side), Some(IvrStep::Stream(_))) || core.is_placed_by_api();
         return if is_free { Ok(()) } else { Err("party is using a service") };
     }
-    if env.settings.engine_budget.is_spent() {
+    if context.settings.engine_budget.is_spent() {
         return Err("no capacity to mix");
     }
-    let maker = core.key_maker(env);
-    let interrupted = core.media.clone().interrupted(side, maker);
+    let key_generator = core.create_key_generator(context);
+    let interrupted = core.media.clone().with_party_interrupted(side, key_generator);
     core.media = interrupted.ok_or("the call's media is bypassed, a fax, or cannot be decoded")?;
-    core.media.move_to(&mut core.out, core.media.ports.clone());
+    core.media.configure_new_relay(&mut core.effects, core.media.ports.clone());
     Ok(())
 }
 
 /// Checks what the gate does not: that `side` can be replaced, and that an account names only its own rows.
 fn check_transfer(
     core: &CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
     side: MediaSide,
     action: &CallAction,
 ) -> Result<(), &'static str> {
-    if call.callees().any(CdrCalleeFields::has_most_charges) {
+    if call.called_leg_rows().any(CdrCalleeFields::has_reached_charge_limit) {
         return Err("too many transfers");
     }
     let Some(program) = core.program(side) else {
-        if core.paths[0].leg(side).is_local() && !core.is_placed() {
+        if core.leg_pairs[0].leg(side).is_local() && !core.is_placed_by_api() {
             return Err("party is using a service");
         }
-        return dialled(&action.argument).map(drop).ok_or("that destination cannot be dialled; name a DID of it");
+        return dialled_target(&action.argument)
+            .map(drop)
+            .ok_or("that destination cannot be dialled; name a DID of it");
     };
-    let to = destination(&action.argument).ok_or("from a stream or menu, `to` is an E.164 number or a destination")?;
+    let to = transfer_destination(&action.argument)
+        .ok_or("from a stream or menu, `to` is an E.164 number or a destination")?;
     // The DID's account pays for an outside number.
-    let payer = env.view.number(program.answered.number).and_then(|did| did.account.as_ref());
-    let owner = if let Destination::Number(_) = to { payer } else { env.view.tables().owner_of(&to) };
+    let payer = context.view.number(program.answered.number).and_then(|did| did.account.as_ref());
+    let owner = if let Destination::Number(_) = to { payer } else { context.view.tables().owner_of(&to) };
     let is_allowed = action.account.as_deref().is_none_or(|own| owner.is_some_and(|owner| **owner == *own));
     if is_allowed { Ok(()) } else { Err("destination is not the account's") }
 }
 
 /// Ends the action that a new party on `side` completes or cuts short.
-pub(crate) fn on_new_party(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) {
-    let Some((own, _)) = core.action().filter(|_| core.join_action().is_none()) else { return };
-    end(core, if core.has_transfer_action() { Ok(()) } else { Err((0, "party replaced")) });
+pub(crate) fn on_new_party(core: &mut CommonState, context: &NodeContextWithTime<'_>, side: MediaSide) {
+    let Some((own, _)) = core.running_action() else { return };
+    if core.pending_join_action().is_some() {
+        return;
+    }
+    end_action(core, if core.is_transfer_by_api_action() { Ok(()) } else { Err((0, "party replaced")) });
     if own != side {
-        resume(core, env, own);
+        resume_party(core, context, own);
     }
 }
 
 /// Handles the failure of the call's transfer, and returns whether it was that of an action.
-pub(crate) fn on_failed_transfer(core: &mut CommonState, env: &NodeContextWithTime<'_>, code: u16) -> bool {
-    let Some((side, _)) = core.action().filter(|_| core.has_transfer_action()) else { return false };
-    end(core, Err((code, sip::status::reason(code))));
-    resume(core, env, side);
+pub(crate) fn on_failed_transfer(core: &mut CommonState, context: &NodeContextWithTime<'_>, code: u16) -> bool {
+    let Some((side, _)) = core.running_action() else { return false };
+    if !core.is_transfer_by_api_action() {
+        return false;
+    }
+    end_action(core, Err((code, sip::status::reason(code))));
+    resume_party(core, context, side);
     true
 }
 
 /// Asks the call that the running action names to admit this one, once on each node, and times the request out.
-fn await_admission(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<StateMachineEvent> {
-    let action = core.join_action()?;
+fn await_admission(core: &mut CommonState, context: &NodeContextWithTime<'_>) -> Option<StateMachineEvent> {
+    let action = core.pending_join_action()?;
     let other = CallId::parse(action.argument.as_bytes()).filter(|other| *other != core.id);
     let request = BridgeReport {
         join: JOIN_ANY_PARTY_WILDCARD.to_owned(),
-        account: core.caller.as_ref()?.source.account().to_string(),
+        account: core.caller.as_ref()?.source.account_name().to_string(),
         is_by_staff: action.account.is_none(),
         is_listener: action.kind() == ActionKind::Listen,
         ..BridgeReport::default()
     };
     let until = &mut core.actions.as_mut()?.until;
     let failure = match (other, *until) {
-        (None, _) => (481, "no call to join"),
+        (None, _) => (status::CALL_DOES_NOT_EXIST, "no call to join"),
         (Some(other), None) => {
-            *until = Some(env.now.mono + JOIN_ADMISSION_TIMEOUT);
-            core.out.push_back(Effect::Bridge(Box::new((other, request))));
+            *until = Some(context.now.mono + JOIN_ADMISSION_TIMEOUT);
+            core.effects.push_back(Effect::Bridge(Box::new((other, request))));
             return None;
         }
-        (_, Some(until)) if env.now.mono < until => return None,
-        (_, Some(_)) => (408, "other call unavailable"),
+        (_, Some(until)) if context.now.mono < until => return None,
+        (_, Some(_)) => (status::REQUEST_TIMEOUT, "other call unavailable"),
     };
-    end(core, Err(failure));
+    end_action(core, Err(failure));
     Some(StateMachineEvent::Timer)
 }
 
 /// Handles the report of the call `from`, if it is the reply to that request. Returns whether it was.
 pub(crate) fn on_admission(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     (from, report): &(CallId, BridgeReport),
 ) -> bool {
-    let asked = core.join_action().and_then(|action| CallId::parse(action.argument.as_bytes()));
+    let asked = core.pending_join_action().and_then(|action| CallId::parse(action.argument.as_bytes()));
     if asked != Some(*from) || !report.join.is_empty() {
         return false;
     }
     if report.status == 0 {
-        core.media.link_with(BridgeMember::new([core.id, *from], MediaSide::A, report.clone(), env.now.mono));
+        core.media.add_member_to_running_engine(BridgeMember::new(
+            core.id,
+            *from,
+            MediaSide::A,
+            report.clone(),
+            context.now.mono,
+        ));
     }
-    end(core, if report.status == 0 { Ok(()) } else { Err((report.status as u16, report.reason.as_str())) });
+    end_action(core, if report.status == 0 { Ok(()) } else { Err((report.status as u16, report.reason.as_str())) });
     true
 }

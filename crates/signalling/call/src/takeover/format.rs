@@ -44,7 +44,7 @@ pub(crate) struct Snapshot {
     pub(crate) invites: Vec<InviteSnapshot>,
     pub(crate) progress: PhaseSnapshot,
     // The remaining fields were appended to version 3 one by one. A checkpoint of an older release ends before any of
-    // them, which serde cannot tell from corruption, so `Snapshot::read` decodes them.
+    // them, which serde cannot tell from corruption, so `Snapshot::decode` decodes them.
     /// The Identity headers (RFC 8224) obtained from signing services for the call's attempts.
     #[serde(skip_deserializing)]
     pub(crate) signatures: Vec<SignedIdentityHeader>,
@@ -53,7 +53,7 @@ pub(crate) struct Snapshot {
     pub(crate) is_reinvite_news: bool,
     /// Prices of an answered call, one entry per open CDR. Empty in a checkpoint of an older release.
     #[serde(skip_deserializing)]
-    pub(crate) deals: Vec<Option<Arc<LegRating>>>,
+    pub(crate) ratings: Vec<Option<Arc<LegRating>>>,
     /// SRTP state of an answered call; absent if keys pass end to end.
     #[serde(skip_deserializing)]
     pub(crate) security: Option<Box<MediaSecurity>>,
@@ -66,7 +66,7 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(crate) fn read(bytes: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Error> {
         // The version comes first: a later format need not be readable beyond it.
         let (version, _) = postcard::take_from_bytes::<u16>(bytes)?;
         if version != CHECKPOINT_FORMAT_VERSION {
@@ -76,15 +76,15 @@ impl Snapshot {
         let mut snapshot = Self {
             signatures: tail.field()?.unwrap_or_default(),
             is_reinvite_news: tail.field()?.unwrap_or_default(),
-            deals: tail.field()?.unwrap_or_default(),
+            ratings: tail.field()?.unwrap_or_default(),
             security: tail.field()?.unwrap_or_default(),
             reserved: tail.field()?.unwrap_or_default(),
             extension: tail.block()?,
             ..fixed
         };
         for leg in &snapshot.extension.leg_charges {
-            if let Some(Some(deal)) = snapshot.deals.get_mut(leg.index as usize) {
-                DealTerms::restore(Arc::make_mut(deal), leg.terms.as_deref(), &leg.charges)?;
+            if let Some(Some(rating)) = snapshot.ratings.get_mut(leg.index as usize) {
+                DealTerms::restore(Arc::make_mut(rating), leg.terms.as_deref(), &leg.charges)?;
             }
         }
         Ok(snapshot)
@@ -96,7 +96,7 @@ pub(crate) struct CallerSnapshot {
     pub(crate) is_user: bool,
     pub(crate) name: Arc<str>,
     pub(crate) flow: Flow,
-    pub(crate) pinned: bool,
+    pub(crate) is_behind_nat: bool,
     pub(crate) started: Wall,
     pub(crate) caller_in: Arc<str>,
     pub(crate) called_in: Arc<str>,
@@ -104,8 +104,8 @@ pub(crate) struct CallerSnapshot {
     pub(crate) call_id: Arc<str>,
     pub(crate) tag: Arc<str>,
     pub(crate) has_channel: bool,
-    pub(crate) hidden: bool,
-    pub(crate) emergency: bool,
+    pub(crate) requests_privacy: bool,
+    pub(crate) is_emergency: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -134,16 +134,16 @@ pub(crate) struct EstablishedSnapshot {
     pub(crate) legs: [LegSnapshot; 2],
     pub(crate) attempt: u32,
     pub(crate) media: Media,
-    pub(crate) anchored: bool,
+    pub(crate) has_relay_ports: bool,
     pub(crate) callee: CdrCalleeFields,
     /// The side of the call that `callee` describes. `other` is the other leg's CDR row.
     pub(crate) side: MediaSide,
-    pub(crate) other: Option<Box<CdrCalleeFields>>,
+    pub(crate) other_leg_row: Option<Box<CdrCalleeFields>>,
     /// Three elapsed times: since the leg in `callee` was answered, since the leg in `other` was answered, and since
     /// the call was first answered.
     pub(crate) talked: [Duration; 3],
     /// The time left until the call reaches its maximum duration.
-    pub(crate) left: Duration,
+    pub(crate) remaining_duration: Duration,
     /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
     pub(crate) targets: Vec<(u32, SourceOrDestination)>,
     /// The transferor's leg, if it has not been ended yet.
@@ -175,10 +175,10 @@ pub(crate) struct TransferSnapshot {
 pub(crate) struct LegSnapshot {
     pub(crate) dialog: Dialog,
     pub(crate) flow: Flow,
-    pub(crate) pinned: bool,
-    pub(crate) updates: bool,
+    pub(crate) is_behind_nat: bool,
+    pub(crate) allows_update: bool,
     pub(crate) attempt: u32,
-    pub(crate) gone: bool,
+    pub(crate) has_hung_up: bool,
     /// The session timer: its interval in seconds, whether we refresh, and the time since the last refresh.
     pub(crate) timer: Option<(u32, bool, Duration)>,
 }
@@ -188,7 +188,7 @@ pub(crate) struct LegSnapshot {
 pub(crate) struct SetupSnapshot {
     /// The caller's INVITE, with its Via stack.
     pub(crate) invite: Bytes,
-    pub(crate) anchored: bool,
+    pub(crate) has_relay_ports: bool,
     /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
     pub(crate) targets: Vec<(u32, SourceOrDestination)>,
     /// The current attempt; `None` while waiting for the ingress channel.
@@ -199,12 +199,12 @@ pub(crate) struct SetupSnapshot {
     /// The early dialogs with the caller carried SDP or reliable responses, so another node cannot continue them.
     pub(crate) bound: bool,
     /// The early dialogs with the callee that correspond to those with the caller.
-    pub(crate) early: Vec<LegSnapshot>,
+    pub(crate) early_dialogs: Vec<LegSnapshot>,
 }
 
 impl SetupSnapshot {
     /// Adds `age`, the age of the checkpoint, to the stored times since the attempt started and began ringing.
-    pub(crate) fn grow_older(&mut self, age: Duration) {
+    pub(crate) fn add_checkpoint_age(&mut self, age: Duration) {
         if let Some(attempt) = &mut self.attempt {
             attempt.started.1 += age;
             attempt.ringing.iter_mut().for_each(|(_, ago)| *ago += age);
@@ -213,10 +213,13 @@ impl SetupSnapshot {
 
     /// Lists the paying accounts of the forwarded and redirected attempts, and the attempts that are for members of
     /// ring groups, for the checkpoint's extension block.
-    pub(crate) fn details(&self) -> (Vec<AttemptPayer>, Vec<AttemptMember>) {
-        let (mut payers, mut members) = (Vec::new(), Vec::new());
+    pub(crate) fn list_payers_and_group_members(&self) -> (Vec<AttemptPayer>, Vec<AttemptMember>) {
+        let mut payers = Vec::new();
+        let mut members = Vec::new();
         for (index, attempt) in (0..).zip(self.attempt.iter().map(|it| &it.plan).chain(&self.route.attempts)) {
-            payers.extend(attempt.bill_to.iter().flat_map(|it| it.chain()).map(|payer| AttemptPayer::of(index, payer)));
+            payers.extend(
+                attempt.bill_to.iter().flat_map(|it| it.chain()).map(|payer| AttemptPayer::from_payer(index, payer)),
+            );
             if let Some(&RingGroupMember { ref group, index: position, ring }) = attempt.member.as_deref() {
                 members.push(AttemptMember { index, group: group.to_string(), position, ring: ring.to_string() });
             }
@@ -228,17 +231,20 @@ impl SetupSnapshot {
     pub(crate) fn forwarding_users(&self) -> Vec<String> {
         let users = || self.attempt.iter().map(|it| &it.plan).chain(&self.route.attempts).map(|it| &it.forwarding_user);
         let has_any = users().any(Option::is_some);
-        users().filter(|_| has_any).map(|user| user.as_deref().unwrap_or_default().to_owned()).collect()
+        if !has_any {
+            return Vec::new();
+        }
+        users().map(|user| user.as_deref().unwrap_or_default().to_owned()).collect()
     }
 
-    /// The reverse of [`Self::details`] and [`Self::forwarding_users`].
-    pub(crate) fn complete(
+    /// The reverse of [`Self::list_payers_and_group_members`] and [`Self::forwarding_users`].
+    pub(crate) fn apply_extension(
         &mut self,
         Extension { attempt_payers, attempt_members: members, forwarding_users, .. }: &Extension,
     ) {
         let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
         for (index, attempt) in (0..).zip(attempts) {
-            attempt.bill_to = AttemptPayer::chain(attempt_payers, index);
+            attempt.bill_to = AttemptPayer::restore_payer_chain(attempt_payers, index);
             let user = forwarding_users.get(index as usize).filter(|user| !user.is_empty());
             attempt.forwarding_user = user.map(|user| user.as_str().into());
             attempt.member = members.iter().find(|member| member.index == index).map(|member| {
@@ -249,7 +255,7 @@ impl SetupSnapshot {
     }
 
     /// The number of the current attempt.
-    pub(crate) fn attempt(&self) -> Option<u32> {
+    pub(crate) fn current_attempt_number(&self) -> Option<u32> {
         self.attempt.as_ref().map(|attempt| attempt.number)
     }
 }
@@ -258,7 +264,7 @@ impl SetupSnapshot {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RouteSnapshot {
     pub(crate) attempts: Vec<PlannedAttemptSnapshot>,
-    pub(crate) made: u32,
+    pub(crate) started_attempts: u32,
     pub(crate) redirects: u32,
 }
 

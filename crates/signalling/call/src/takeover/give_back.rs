@@ -55,8 +55,13 @@ impl GiveBack {
 
     /// Schedules the re-INVITEs that bring both parties to one relay: this node's while both may still follow, and
     /// otherwise the former node's.
-    pub(super) fn align(&mut self, core: &CommonState, legs: &mut [TakeoverReinvite; 2], now: Instant) {
-        let is_remote = |side: MediaSide| core.leg(side).is_some_and(|leg| !leg.gone && !leg.is_local());
+    pub(super) fn bring_parties_to_one_relay(
+        &mut self,
+        core: &CommonState,
+        legs: &mut [TakeoverReinvite; 2],
+        now: Instant,
+    ) {
+        let is_remote = |side: MediaSide| core.leg(side).is_some_and(|leg| !leg.has_hung_up && !leg.is_local());
         let has_stayed = legs.iter().any(TakeoverReinvite::has_stayed);
         let split_until = self.split_until.take();
         for side in SIDES.into_iter().filter(|side| is_remote(*side)) {
@@ -65,14 +70,14 @@ impl GiveBack {
             if leg.has_returned() && has_other_moved && !has_stayed {
                 *leg = TakeoverReinvite::new(side, now);
             } else if leg.has_moved() && has_stayed {
-                *leg = TakeoverReinvite::back_to(side, now, self.former_sdp[side.index()].clone());
+                *leg = TakeoverReinvite::for_return_to_relay(side, now, self.former_sdp[side.index()].clone());
             } else if leg.has_moved() && !has_other_moved && !self.has_timed_out {
                 let until = split_until.unwrap_or(now + SPLIT_CALL_TIMEOUT);
                 if now < until {
                     self.split_until = Some(until);
                 } else {
                     self.has_timed_out = true;
-                    *leg = TakeoverReinvite::back_to(side, now, self.former_sdp[side.index()].clone());
+                    *leg = TakeoverReinvite::for_return_to_relay(side, now, self.former_sdp[side.index()].clone());
                 }
             }
         }

@@ -25,15 +25,20 @@ pub(super) const SILENCE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const SILENCE_REPORT_VALIDITY: Duration = Duration::from_secs(100);
 
 /// Reports to the linked call on `side` that there has been no audio `since` then.
-pub(super) fn report(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, since: Instant) {
-    let body = format!("{SILENCE_REPORT_PREFIX}{}\n", env.now.mono.since(since).as_millis());
-    send(core, env, side, body.as_bytes());
+pub(super) fn report_silence(
+    core: &mut CommonState,
+    context: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    since: Instant,
+) {
+    let body = format!("{SILENCE_REPORT_PREFIX}{}\n", context.now.mono.since(since).as_millis());
+    send_report(core, context, side, body.as_bytes());
 }
 
 /// Reports to `side`, if that is a linked call, that the audio has ended for good.
-pub(crate) fn report_cut_off(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) {
+pub(crate) fn report_cut_off(core: &mut CommonState, context: &NodeContextWithTime<'_>, side: MediaSide) {
     if core.is_linked(side) {
-        send(core, env, side, AUDIO_ENDED_REPORT_BODY);
+        send_report(core, context, side, AUDIO_ENDED_REPORT_BODY);
     }
 }
 
@@ -41,21 +46,21 @@ impl Effect {
     /// Whether this only stops the billed time of a linked call. No party notices that, and a call that has seen a
     /// takeover of the sender rejects it for its CSeq, so it needs no lease.
     #[must_use]
-    pub fn reports_cut_off(&self) -> bool {
-        matches!(self, Self::Send { bytes, to, outline, .. }
-            if to.is_between_calls() && outline.method == Method::Options && bytes.ends_with(AUDIO_ENDED_REPORT_BODY))
+    pub fn only_stops_linked_billing(&self) -> bool {
+        matches!(self, Self::Send { bytes, to, outline: summary, .. }
+            if to.is_between_calls() && summary.method == Method::Options && bytes.ends_with(AUDIO_ENDED_REPORT_BODY))
     }
 }
 
-fn send(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, body: &[u8]) {
-    let request = OutgoingDialogRequest::new(env, "OPTIONS", RequestPurpose::FireAndForget, body);
-    core.request(env, side, OutgoingDialogRequest { content_type: "text/plain", ..request }, |_| {});
+fn send_report(core: &mut CommonState, context: &NodeContextWithTime<'_>, side: MediaSide, body: &[u8]) {
+    let request = OutgoingDialogRequest::new(context, "OPTIONS", RequestPurpose::FireAndForget, body);
+    core.send_dialog_request(context, side, OutgoingDialogRequest { content_type: "text/plain", ..request }, |_| {});
 }
 
 /// Notes a request that is a report or withdraws one. It is then answered as usual.
 pub(crate) fn on_request(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     call: &mut ConnectedCall,
     IncomingRequest { side, message, .. }: &IncomingRequest,
 ) {
@@ -68,18 +73,22 @@ pub(crate) fn on_request(
         call.early_end.iter_mut().for_each(|end| end.linked_silence = None);
     } else if message.method() == Method::Options && message.body() == AUDIO_ENDED_REPORT_BODY {
         call.early_end.get_or_insert_default().linked_silence =
-            Some(LinkedCallSilenceReport { since: env.now, expires: None });
-        report_cut_off(core, env, side.other());
+            Some(LinkedCallSilenceReport { since: context.now, expires: None });
+        report_cut_off(core, context, side.other());
     } else if message.method() == Method::Options
         && let Some(ms) = reported_ms()
     {
-        let since = super::ago(env.now, Duration::from_millis(ms));
+        let since = super::time_before(context.now, Duration::from_millis(ms));
         call.early_end.get_or_insert_default().linked_silence =
-            Some(LinkedCallSilenceReport { since, expires: Some(env.now.mono + SILENCE_REPORT_VALIDITY) });
+            Some(LinkedCallSilenceReport { since, expires: Some(context.now.mono + SILENCE_REPORT_VALIDITY) });
         // A report must not overtake a request (RFC 3261 §12.2.2).
-        let is_busy = core.tx.clients.iter().any(|it| it.side == side.other() && it.is_needed() && it.is_calling());
+        let is_busy = core
+            .transactions
+            .clients
+            .iter()
+            .any(|it| it.side == side.other() && it.awaits_final_response() && it.is_calling());
         if core.is_linked(side.other()) && !is_busy {
-            report(core, env, side.other(), since.mono);
+            report_silence(core, context, side.other(), since.mono);
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::effect::{Effect, MediaSide, MetricEvent as Count, TakeoverReinviteRes
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::session_timer::{SessionTimer, SessionTimerPolicy};
-use sip::{Message, Name};
+use sip::{Message, Name, status};
 use std::time::Duration;
 
 /// The most takeover re-INVITEs sent per leg, unless the party responds 491 for up to 64 T1.
@@ -38,6 +38,13 @@ const MAX_TAKEOVER_MEDIA_PAUSE: Duration = Duration::from_secs(2);
 /// The time without a response after which a party is assumed to have had no audio since the takeover.
 const TAKEOVER_PARTY_MISSING_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The content of an ACK that the previous node may not have sent.
+#[derive(Clone, Debug)]
+pub(super) struct MissedAck {
+    pub(super) invite_cseq: u32,
+    pub(super) body: Bytes,
+}
+
 /// The state of the re-INVITE that moves one leg to the node that has taken the call over. By default none is needed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TakeoverReinvite {
@@ -55,12 +62,12 @@ pub(crate) struct TakeoverReinvite {
     interval: Option<SessionTimerPolicy>,
     /// The party rejected a re-INVITE with only the negotiated codecs, so the next one has all codecs that the other
     /// side offered.
-    broad: bool,
+    offers_all_codecs: bool,
     /// The re-INVITE offers a change of the other party that was answered at the relay.
     carries_change: bool,
-    /// An ACK that the party may have missed: the CSeq of its INVITE, and its body. It is sent before each takeover
-    /// re-INVITE, because a party still waiting for the ACK accepts no other INVITE.
-    pub(super) owed: Option<(u32, Bytes)>,
+    /// An ACK that the party may have missed. It is sent before each takeover re-INVITE, because a party
+    /// still waiting for the ACK accepts no other INVITE.
+    pub(super) owed_ack: Option<MissedAck>,
     /// The offer of a [`TakeoverReinviteKind::Return`].
     former_sdp: Option<Bytes>,
 }
@@ -118,21 +125,21 @@ impl TakeoverReinvite {
         Self { side, stage: TakeoverReinviteStage::Due(at), began: at, ..Self::default() }
     }
 
-    pub(super) fn pause(side: MediaSide, at: Instant) -> Self {
+    pub(super) fn for_pause(side: MediaSide, at: Instant) -> Self {
         Self { kind: TakeoverReinviteKind::Pause, ..Self::new(side, at) }
     }
 
-    pub(super) fn undo(side: MediaSide, at: Instant) -> Self {
+    pub(super) fn for_undo(side: MediaSide, at: Instant) -> Self {
         Self { kind: TakeoverReinviteKind::Undo, has_old_answer: true, ..Self::new(side, at) }
     }
 
     /// The re-INVITE that offers the former node's SDP again. Without one, the party's media has never moved.
-    pub(super) fn back_to(side: MediaSide, at: Instant, former_sdp: Option<Bytes>) -> Self {
+    pub(super) fn for_return_to_relay(side: MediaSide, at: Instant, former_sdp: Option<Bytes>) -> Self {
         Self { kind: TakeoverReinviteKind::Return, has_old_answer: true, former_sdp, ..Self::new(side, at) }
     }
 
     /// Leaves the party with the former node.
-    pub(super) fn stay(side: MediaSide) -> Self {
+    pub(super) fn for_staying_party(side: MediaSide) -> Self {
         Self { side, kind: TakeoverReinviteKind::Stay, ..Self::default() }
     }
 
@@ -164,7 +171,7 @@ impl TakeoverReinvite {
     }
 
     /// The re-INVITE that withdraws a report to a linked call. It waits for [`Self::end_silence`].
-    pub(super) fn after_silence(side: MediaSide, now: Instant) -> Self {
+    pub(super) fn reinvite_after_silence(side: MediaSide, now: Instant) -> Self {
         Self {
             kind: TakeoverReinviteKind::Resume,
             stage: TakeoverReinviteStage::Waiting,
@@ -177,14 +184,15 @@ impl TakeoverReinvite {
     /// linked call's own re-INVITE, must still be resent until its ACK.
     pub(super) fn confirm_old_answer(&mut self, core: &mut CommonState) {
         if !std::mem::replace(&mut self.has_old_answer, true) {
-            core.tx.answers.retain(|answer| answer.side != self.side);
+            core.transactions.answers.retain(|answer| answer.side != self.side);
         }
     }
 
     /// Notes that the other party has moved.
     pub(super) fn end_silence(&mut self, now: Instant) {
         if (self.kind, self.stage) == (TakeoverReinviteKind::Resume, TakeoverReinviteStage::Waiting) {
-            (self.stage, self.began) = (TakeoverReinviteStage::Due(now), now);
+            self.stage = TakeoverReinviteStage::Due(now);
+            self.began = now;
         }
     }
 
@@ -203,7 +211,7 @@ impl TakeoverReinvite {
     }
 
     /// Brings the end of the party's pause forward, if it has accepted one.
-    pub(super) fn resume_by(&mut self, latest: Instant) {
+    pub(super) fn shorten_pause_to(&mut self, latest: Instant) {
         if let (TakeoverReinviteKind::Resume, TakeoverReinviteStage::Due(at), 0) = (self.kind, self.stage, self.tries) {
             self.stage = TakeoverReinviteStage::Due(at.min(latest));
         }
@@ -226,8 +234,8 @@ impl TakeoverReinvite {
     }
 
     /// Whether a client transaction is the outstanding re-INVITE.
-    pub(crate) fn awaits(&self, client: u32) -> bool {
-        matches!(self.stage, TakeoverReinviteStage::Out { client: out, .. } if out == client)
+    pub(crate) fn has_transaction(&self, client: u32) -> bool {
+        matches!(self.stage, TakeoverReinviteStage::Out { client: effects, .. } if effects == client)
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
@@ -240,11 +248,11 @@ impl TakeoverReinvite {
 
     /// Handles the caller's ACK of a 200. A caller that processed this node's 200 has moved. One that only repeats its
     /// ACK of the previous node's 200 has ignored ours and may have hung up, so it is re-invited.
-    pub(crate) fn acknowledged(&mut self, core: &mut CommonState, now: Instant, has_read: bool) {
+    pub(crate) fn on_caller_ack(&mut self, core: &mut CommonState, now: Instant, has_read: bool) {
         let owes_answer = self.owes_answer(core);
         match self.stage {
             TakeoverReinviteStage::Due(_) if has_read && !owes_answer => {
-                self.count(core, TakeoverReinviteResponse::Answered);
+                self.report_outcome(core, TakeoverReinviteResponse::Answered);
                 self.stage = TakeoverReinviteStage::Done;
             }
             TakeoverReinviteStage::Due(_) => self.stage = TakeoverReinviteStage::Due(now),
@@ -261,7 +269,7 @@ impl TakeoverReinvite {
 
     /// Schedules another re-INVITE if the party has moved, and the other one has changed the session since.
     pub(super) fn reopen_if_outdated(&mut self, core: &CommonState, now: Instant) {
-        let is_outdated = core.leg(self.side).is_some_and(|leg| leg.is_outdated && !leg.gone && !leg.is_local());
+        let is_outdated = core.leg(self.side).is_some_and(|leg| leg.is_outdated && !leg.has_hung_up && !leg.is_local());
         if is_outdated && self.kind == TakeoverReinviteKind::Move && self.is_done() {
             self.stage = TakeoverReinviteStage::Due(now);
         }
@@ -272,24 +280,24 @@ impl TakeoverReinvite {
     pub(crate) fn on_timer(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         other_owes_answer: bool,
     ) -> Result<(), LegTakeoverFailure> {
         match self.stage {
-            TakeoverReinviteStage::Due(at) if env.now.mono >= at => {
+            TakeoverReinviteStage::Due(at) if context.now.mono >= at => {
                 let negotiation = core.leg(self.side).map(|leg| leg.negotiation);
                 let is_negotiating =
                     matches!(negotiation, Some(Negotiation::PartyRequest { .. } | Negotiation::AwaitingAnswer));
                 let awaits_other = other_owes_answer && !self.owes_answer(core) && !self.is_with_former_node();
                 if is_negotiating || awaits_other {
-                    self.stage = TakeoverReinviteStage::Due(env.now.mono + PARTY_REQUEST_POLL_INTERVAL);
+                    self.stage = TakeoverReinviteStage::Due(context.now.mono + PARTY_REQUEST_POLL_INTERVAL);
                 } else {
-                    self.send(core, env);
+                    self.send_reinvite(core, context);
                 }
             }
-            TakeoverReinviteStage::Out { client, until, .. } if env.now.mono >= until => {
-                abandoned_invite::send_cancel(core, env, client, None);
-                return self.fail(core, env, LegTakeoverFailure::Silent);
+            TakeoverReinviteStage::Out { client, until, .. } if context.now.mono >= until => {
+                abandoned_invite::send_cancel(core, context, client, None);
+                return self.on_failure(core, context, LegTakeoverFailure::Silent);
             }
             TakeoverReinviteStage::Waiting
             | TakeoverReinviteStage::Due(_)
@@ -299,47 +307,51 @@ impl TakeoverReinvite {
         Ok(())
     }
 
-    fn send(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-        let is_absent = core.leg(self.side).is_none_or(|leg| leg.gone || leg.is_local());
+    fn send_reinvite(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+        let is_absent = core.leg(self.side).is_none_or(|leg| leg.has_hung_up || leg.is_local());
         let body = match self.kind {
             TakeoverReinviteKind::Move | TakeoverReinviteKind::Resume | TakeoverReinviteKind::Undo => {
-                core.media.repeat(self.side, !self.broad)
+                core.media.repeat_last_sdp_as_offer(self.side, !self.offers_all_codecs)
             }
             TakeoverReinviteKind::Pause => core.media.inactive_offer(self.side),
             TakeoverReinviteKind::Return | TakeoverReinviteKind::Stay => {
                 self.former_sdp.as_ref().and_then(|sdp| core.media.former_offer(self.side, sdp))
             }
         };
-        let Some(body) = body.filter(|_| !is_absent) else {
+        let body = if is_absent { None } else { body };
+        let Some(body) = body else {
             // There is no remote party, or it was never sent SDP.
             self.stage = TakeoverReinviteStage::Done;
             return;
         };
         self.tries = self.tries.saturating_add(1);
         if self.kind != TakeoverReinviteKind::Pause && !self.is_with_former_node() {
-            self.carries_change |= std::mem::take(&mut core.paths[0].leg_mut(self.side).is_outdated);
+            self.carries_change |= std::mem::take(&mut core.leg_pairs[0].leg_mut(self.side).is_outdated);
         }
-        if let Some((invite, body)) = &self.owed {
-            ack::acknowledge_lost(core, env, self.side, *invite, body);
+        if let Some(missed) = &self.owed_ack {
+            ack::acknowledge_lost(core, context, self.side, missed.invite_cseq, &missed.body);
         }
         let purpose = if self.kind.is_optional() {
             RequestPurpose::MediaRestart
         } else {
             RequestPurpose::AfterTakeover(self.side)
         };
-        let request = OutgoingDialogRequest::new(env, "INVITE", purpose, &body);
-        let min_se = self.interval.map_or(env.settings.min_se, |policy| policy.min_seconds);
+        let request = OutgoingDialogRequest::new(context, "INVITE", purpose, &body);
+        let min_se = self.interval.map_or(context.settings.min_se, |policy| policy.min_seconds);
         let is_linked = core.is_linked(self.side);
-        let sent = core.request(env, self.side, OutgoingDialogRequest { min_se, ..request }, |invite| {
-            if is_linked {
-                invite.add(Name::Subject, local::TAKEOVER_REINVITE_SUBJECT);
-            }
-        });
-        if let Some(client) = sent.filter(|_| self.was_postponed) {
-            core.seek(env.now.mono, client);
+        let sent =
+            core.send_dialog_request(context, self.side, OutgoingDialogRequest { min_se, ..request }, |invite| {
+                if is_linked {
+                    invite.add(Name::Subject, local::TAKEOVER_REINVITE_SUBJECT);
+                }
+            });
+        if let Some(client) = sent
+            && self.was_postponed
+        {
+            core.watch_for_reregistration(context.now.mono, client);
         }
-        let recovery = sent.and_then(|client| core.tx.client(client)?.recovery.as_deref());
-        let until = recovery.map_or(env.now.mono + env.settings.timers.give_up(), |recovery| recovery.until);
+        let recovery = sent.and_then(|client| core.transactions.client_by_id(client)?.recovery.as_deref());
+        let until = recovery.map_or(context.now.mono + context.settings.timers.give_up(), |recovery| recovery.until);
         self.stage = sent.map_or(TakeoverReinviteStage::Done, |client| TakeoverReinviteStage::Out {
             client,
             until,
@@ -351,103 +363,152 @@ impl TakeoverReinvite {
     pub(crate) fn on_response(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         message: &Message,
     ) -> Result<(), LegTakeoverFailure> {
         let TakeoverReinviteStage::Out { client, heard, .. } = self.stage else { return Ok(()) };
         let code = message.code().unwrap_or(0);
-        if code == 503 {
-            self.count(core, TakeoverReinviteResponse::Busy);
+        if code == status::SERVICE_UNAVAILABLE {
+            self.report_outcome(core, TakeoverReinviteResponse::Busy);
         }
         match code {
             // Extend the timeout only once, however many provisional responses follow.
             0..200 if heard => {}
             0..200 => {
-                self.stage = TakeoverReinviteStage::Out {
-                    client,
-                    until: env.now.mono + env.settings.timers.give_up(),
-                    heard: true,
-                }
+                let until = context.now.mono + context.settings.timers.give_up();
+                self.stage = TakeoverReinviteStage::Out { client, until, heard: true };
             }
             200..300 if self.kind == TakeoverReinviteKind::Pause => {
-                ack::acknowledge(core, env, client, 0, b"");
+                ack::acknowledge_2xx(core, context, client, 0, b"");
                 *self = Self {
                     kind: TakeoverReinviteKind::Resume,
-                    ..Self::new(self.side, env.now.mono + MAX_TAKEOVER_MEDIA_PAUSE)
+                    ..Self::new(self.side, context.now.mono + MAX_TAKEOVER_MEDIA_PAUSE)
                 };
             }
             200..300 if self.kind == TakeoverReinviteKind::Return => {
-                ack::acknowledge(core, env, client, 0, b"");
+                ack::acknowledge_2xx(core, context, client, 0, b"");
                 self.stage = TakeoverReinviteStage::Done;
             }
-            408 if self.kind.is_optional() => return self.fail(core, env, LegTakeoverFailure::Silent),
+            status::REQUEST_TIMEOUT if self.kind.is_optional() => {
+                return self.on_failure(core, context, LegTakeoverFailure::Silent);
+            }
             // The session continues unchanged (RFC 3261 §14.1), and may only have been silent.
-            300.. if self.kind == TakeoverReinviteKind::Pause && code != 481 => {
+            300.. if self.kind == TakeoverReinviteKind::Pause && code != status::CALL_DOES_NOT_EXIST => {
                 self.stage = TakeoverReinviteStage::Done
             }
             200..300 => {
-                self.confirm_old_answer(core);
-                self.owed = None;
-                if core.leg(self.side).is_some_and(|leg| leg.is_outdated) {
-                    // The other party has changed the session since this offer.
-                    self.stage = TakeoverReinviteStage::Due(env.now.mono);
-                } else {
-                    self.count(core, TakeoverReinviteResponse::Answered);
-                    self.stage = TakeoverReinviteStage::Done;
-                }
-                crate::transfer::reinvite::on_refreshed(core, env, self.side, client, message);
+                self.on_accepted(core, context, client, message);
             }
-            422 if self.interval.is_none() && self.lengthen(core, env, message) => self.send(core, env),
-            415 | 488 | 606 if !std::mem::replace(&mut self.broad, true) => self.send(core, env),
+            status::SESSION_INTERVAL_TOO_SMALL
+                if self.interval.is_none() && self.adopt_longer_session_interval(core, context, message) =>
+            {
+                self.send_reinvite(core, context)
+            }
+            _ if status::rejects_media(code) && !std::mem::replace(&mut self.offers_all_codecs, true) => {
+                self.send_reinvite(core, context)
+            }
             // The party may be waiting for the failed node's response to its own request, until that times out.
-            491 if env.now.mono.since(self.began) <= env.settings.timers.give_up() => {
-                self.postpone(core, env, message, code)
+            status::REQUEST_PENDING if context.now.mono.since(self.began) <= context.settings.timers.give_up() => {
+                self.schedule_retry(core, context, message, code)
             }
-            491 | 500 | 503 if self.tries < MAX_TAKEOVER_REINVITES => self.postpone(core, env, message, code),
-            _ if self.kind != TakeoverReinviteKind::Move && code != 481 && self.tries < MAX_TAKEOVER_REINVITES => {
-                self.postpone(core, env, message, code)
+            status::REQUEST_PENDING | status::SERVER_INTERNAL_ERROR | status::SERVICE_UNAVAILABLE
+                if self.tries < MAX_TAKEOVER_REINVITES =>
+            {
+                self.schedule_retry(core, context, message, code)
             }
-            503 if self.kind == TakeoverReinviteKind::Move => return Err(LegTakeoverFailure::Refused),
-            _ if !matches!(code, 491 | 500) && self.turn_to_previous_node(core) => self.send(core, env),
-            408 | 481 => return self.fail(core, env, LegTakeoverFailure::Gone),
-            _ => return self.fail(core, env, LegTakeoverFailure::Refused),
+            _ if self.kind != TakeoverReinviteKind::Move
+                && code != status::CALL_DOES_NOT_EXIST
+                && self.tries < MAX_TAKEOVER_REINVITES =>
+            {
+                self.schedule_retry(core, context, message, code)
+            }
+            status::SERVICE_UNAVAILABLE if self.kind == TakeoverReinviteKind::Move => {
+                return Err(LegTakeoverFailure::Refused);
+            }
+            _ if !matches!(code, status::REQUEST_PENDING | status::SERVER_INTERNAL_ERROR)
+                && self.fall_back_to_previous_node(core) =>
+            {
+                self.send_reinvite(core, context)
+            }
+            status::REQUEST_TIMEOUT | status::CALL_DOES_NOT_EXIST => {
+                return self.on_failure(core, context, LegTakeoverFailure::Gone);
+            }
+            _ => return self.on_failure(core, context, LegTakeoverFailure::Refused),
         }
         Ok(())
     }
 
+    /// Handles the 2xx to the re-INVITE of transaction `client`, which has moved the party.
+    fn on_accepted(
+        &mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        client: u32,
+        message: &Message,
+    ) {
+        self.confirm_old_answer(core);
+        self.owed_ack = None;
+        if core.leg(self.side).is_some_and(|leg| leg.is_outdated) {
+            // The other party has changed the session since this offer.
+            self.stage = TakeoverReinviteStage::Due(context.now.mono);
+        } else {
+            self.report_outcome(core, TakeoverReinviteResponse::Answered);
+            self.stage = TakeoverReinviteStage::Done;
+        }
+        crate::transfer::reinvite::on_refreshed(core, context, self.side, client, message);
+    }
+
     /// Falls back to the flow through the call's previous node, and returns whether there was one. A party that knows
     /// only that address may reject requests from any other.
-    fn turn_to_previous_node(&self, core: &mut CommonState) -> bool {
-        let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else { return false };
-        let Some(previous) = leg.previous.take() else { return false };
+    fn fall_back_to_previous_node(&self, core: &mut CommonState) -> bool {
+        let Some(leg) = core.leg_pairs.first_mut().map(|path| path.leg_mut(self.side)) else { return false };
+        let Some(previous) = leg.previous_node_flow.take() else { return false };
         leg.flow = *previous;
         true
     }
 
     /// Adopts the session interval that a 422 response requests (RFC 4028 §7.3). Returns whether the response had a
     /// usable one.
-    fn lengthen(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, message: &Message) -> bool {
-        let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else { return false };
+    fn adopt_longer_session_interval(
+        &mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        message: &Message,
+    ) -> bool {
+        let Some(leg) = core.leg_pairs.first_mut().map(|path| path.leg_mut(self.side)) else { return false };
         let Some(timer) = leg.timer else { return false };
-        let policy = SessionTimerPolicy { seconds: timer.seconds(), min_seconds: env.settings.min_se };
+        let policy = SessionTimerPolicy { seconds: timer.seconds(), min_seconds: context.settings.min_se };
         self.interval = policy.after_422(message);
         if let Some(longer) = self.interval {
-            leg.start_timer(env.now.mono, Some(SessionTimer::new(env.now.mono, longer.seconds, timer.we_refresh())));
+            leg.start_session_timer(
+                context.now.mono,
+                Some(SessionTimer::new(context.now.mono, longer.seconds, timer.we_refresh())),
+            );
         }
         self.interval.is_some()
     }
 
     /// Schedules a retry after a temporary rejection.
-    fn postpone(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, message: &Message, code: u16) {
-        if code == 500 {
+    fn schedule_retry(
+        &mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        message: &Message,
+        code: u16,
+    ) {
+        if code == status::SERVER_INTERNAL_ERROR {
             // Another node may have taken over before us and used higher CSeq numbers.
-            core.paths[0].leg_mut(self.side).dialog.take_over(0);
+            core.leg_pairs[0].leg_mut(self.side).dialog.take_over(0);
         }
         let asked =
             message.retry_after().map_or(TAKEOVER_REINVITE_RETRY_DELAY, |seconds| Duration::from_secs(seconds.into()));
-        let pause = asked.min(MAX_TAKEOVER_RETRY_AFTER) + Duration::from_millis(core.rng.next() % 475);
-        let now = env.now.mono;
-        let at = if code == 491 { core.back_off(now, 0, self.side, None) } else { now + pause };
+        let pause = asked.min(MAX_TAKEOVER_RETRY_AFTER) + Duration::from_millis(core.rng.next_u64() % 475);
+        let now = context.now.mono;
+        let at = if code == status::REQUEST_PENDING {
+            core.back_off_after_glare(now, 0, self.side, None)
+        } else {
+            now + pause
+        };
         self.stage = TakeoverReinviteStage::Due(at);
     }
 
@@ -455,26 +516,26 @@ impl TakeoverReinvite {
     pub(crate) fn on_lost(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         loss: NoResponseCause,
     ) -> Result<(), LegTakeoverFailure> {
         self.unreachable += u8::from(loss != NoResponseCause::Timeout);
         if loss != NoResponseCause::Timeout && self.unreachable < MAX_TAKEOVER_TRANSPORT_ERRORS {
-            self.stage = TakeoverReinviteStage::Due(env.now.mono + TAKEOVER_REINVITE_RETRY_DELAY);
+            self.stage = TakeoverReinviteStage::Due(context.now.mono + TAKEOVER_REINVITE_RETRY_DELAY);
             return Ok(());
         }
-        self.fail(core, env, LegTakeoverFailure::Silent)
+        self.on_failure(core, context, LegTakeoverFailure::Silent)
     }
 
-    fn fail(
+    fn on_failure(
         &mut self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         why: LegTakeoverFailure,
     ) -> Result<(), LegTakeoverFailure> {
         match (self.kind, why) {
             (TakeoverReinviteKind::Move | TakeoverReinviteKind::Resume, _) | (_, LegTakeoverFailure::Gone) => {
-                self.count(
+                self.report_outcome(
                     core,
                     if why == LegTakeoverFailure::Silent {
                         TakeoverReinviteResponse::Silent
@@ -487,7 +548,7 @@ impl TakeoverReinvite {
             (TakeoverReinviteKind::Pause, _) => {
                 *self = Self {
                     kind: TakeoverReinviteKind::Undo,
-                    ..Self::new(self.side, env.now.mono + TAKEOVER_REINVITE_RETRY_DELAY)
+                    ..Self::new(self.side, context.now.mono + TAKEOVER_REINVITE_RETRY_DELAY)
                 }
             }
             (TakeoverReinviteKind::Undo | TakeoverReinviteKind::Return | TakeoverReinviteKind::Stay, _) => {
@@ -497,8 +558,9 @@ impl TakeoverReinvite {
         Ok(())
     }
 
-    fn count(&self, core: &mut CommonState, outcome: TakeoverReinviteResponse) {
-        let remote = core.leg(self.side).filter(|_| self.kind == TakeoverReinviteKind::Move).map(|leg| leg.flow.remote);
-        core.out.extend(remote.map(|remote| Effect::Event(Count::Moved { remote, outcome })));
+    fn report_outcome(&self, core: &mut CommonState, outcome: TakeoverReinviteResponse) {
+        let is_move = self.kind == TakeoverReinviteKind::Move;
+        let remote = if is_move { core.leg(self.side).map(|leg| leg.flow.remote) } else { None };
+        core.effects.extend(remote.map(|remote| Effect::Event(Count::Moved { remote, outcome })));
     }
 }

@@ -12,64 +12,66 @@ use crate::setup::{emergency, gate};
 use routing::Refusal;
 use std::sync::Arc;
 
-/// Routes the new leg as a call by the [`transferor`] on `by`, so that it can transfer only to numbers that it may
+/// Routes the new leg as a call by the [`transferor_as_caller`] on `by`, so that it can transfer only to numbers that it may
 /// call.
-pub(crate) fn plan(
+pub(crate) fn plan_route(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     by: MediaSide,
     mut caller: Caller,
     referred_by: Option<Box<str>>,
 ) -> Result<RouteProgress, Refusal> {
-    let PartyIdentity { user, name, .. } = PartyIdentity::on(core, env, by.other());
-    let plan = gate::plan_transfer(env, &caller, &user, core.rng.next())?;
+    let PartyIdentity { user, name, .. } = PartyIdentity::of_side(core, context, by.other());
+    let plan = gate::plan_transfer(context, &caller, &user, core.rng.next_u64())?;
     caller.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
-    let payer = Some(payer(&caller));
-    caller.emergency = plan.emergency;
+    let payer = Some(payer_fields(&caller));
+    caller.is_emergency = plan.emergency;
     if plan.emergency {
-        let known_as = SIDES.map(|side| number_of(core, env, side));
-        emergency::prepare_transfer(core, env, &plan, &mut caller, by, &known_as);
+        let known_as = SIDES.map(|side| number_of(core, context, side));
+        emergency::prepare_transfer(core, context, &plan, &mut caller, by, &known_as);
     }
     let requester = Some(Arc::new(NewLegRequester { side: by, caller, payer, name, origin: None, referred_by }));
-    Ok(RouteProgress { requester, ..RouteProgress::new(plan.attempts, env.now.mono) })
+    Ok(RouteProgress { requester, ..RouteProgress::new(plan.attempts, context.now.mono) })
 }
 
 /// The transferor's account sees the new leg's CDR as that of its own call.
-pub(super) fn payer(transferor: &Caller) -> Box<CdrPayerFields> {
-    let caller_in = if transferor.hidden { "anonymous".into() } else { transferor.caller_in.clone() };
-    Box::new(CdrPayerFields { caller_in, ..CdrPayerFields::of(transferor) })
+pub(super) fn payer_fields(transferor: &Caller) -> Box<CdrPayerFields> {
+    let caller_in = if transferor.requests_privacy { "anonymous".into() } else { transferor.caller_in.clone() };
+    Box::new(CdrPayerFields { caller_in, ..CdrPayerFields::from_caller(transferor) })
 }
 
 /// Builds the `Caller` for the new leg of a transfer from the transferor, which pays for that leg. The caller ID is the
 /// remaining party's number, if the transferor's policy allows it.
-pub(crate) fn transferor(
+pub(crate) fn transferor_as_caller(
     core: &CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     by: MediaSide,
     target: &str,
 ) -> Option<Caller> {
-    let source = core.party(by)?;
+    let source = core.party_on_side(by)?;
     let caller = core.caller.as_ref()?;
-    let stays = core.paths.first()?.leg(by.other());
-    let mut party = PartyIdentity::on(core, env, by.other());
-    if stays.is_local() && caller.hidden {
+    let stays = core.leg_pairs.first()?.leg(by.other());
+    let mut party = PartyIdentity::of_side(core, context, by.other());
+    if stays.is_local() && caller.requests_privacy {
         party = PartyIdentity::withheld();
     }
     // A trunk rule may have left no number in To.
-    let mut shown = number_of(core, env, by.other()).unwrap_or_default();
-    let notation = core.party(by.other()).map(|party| numbers::notation(env, &party)).unwrap_or_default();
+    let mut shown = number_of(core, context, by.other()).unwrap_or_default();
+    let notation =
+        core.party_on_side(by.other()).map(|party| numbers::notation_of_party(context, &party)).unwrap_or_default();
     // The dialog of a phone has its login, and that of a linked call may name a party that has left.
-    let public = party.number_for(&source.account());
+    let public = party.public_number_for_account(&source.account_name());
     if core.is_linked(by.other()) {
         public.unwrap_or_default().clone_into(&mut shown);
     }
-    let presented = public.filter(|_| !party.user.is_empty()).unwrap_or(&shown);
-    let (identity, hidden) = (party.caller_id(env, &source, presented, notation), party.is_withheld);
+    let presented = if party.user.is_empty() { &shown } else { public.unwrap_or(&shown) };
+    let identity = party.caller_id(context, &source, presented, notation);
+    let requests_privacy = party.is_withheld;
     Some(Caller {
-        called: gate::target(env, &source, target).unwrap_or_default().into(),
+        called: gate::normalise_target(context, &source, target).unwrap_or_default().into(),
         source,
         flow: stays.flow,
-        started: env.now.wall,
+        started: context.now.wall,
         caller_in: shown.into(),
         called_in: target.into(),
         identity,
@@ -78,16 +80,17 @@ pub(crate) fn transferor(
         stir: None,
         findings: None,
         call_id: core.leg(by)?.dialog.call_id().into(),
-        emergency: false,
-        hidden,
+        is_emergency: false,
+        requests_privacy,
         ..Caller::clone(caller)
     })
 }
 
 /// The phone number of the party on `side`, as the other party knows it.
-pub(crate) fn number_of(core: &CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> Option<String> {
-    let leg = core.paths.first()?.leg(side);
+pub(crate) fn number_of(core: &CommonState, context: &NodeContextWithTime<'_>, side: MediaSide) -> Option<String> {
+    let leg = core.leg_pairs.first()?.leg(side);
     // A bridge has no number of its own.
-    let is_caller = leg.attempt == 0 || core.trunk_at(side).is_some_and(|it| *it.name == *schema::Trunk::BRIDGE_NAME);
-    if is_caller { Some(core.caller.as_ref()?.caller_in.to_string()) } else { called_number(core, env, leg) }
+    let is_caller =
+        leg.attempt == 0 || core.trunk_on_side(side).is_some_and(|it| *it.name == *schema::Trunk::BRIDGE_NAME);
+    if is_caller { Some(core.caller.as_ref()?.caller_in.to_string()) } else { called_number(core, context, leg) }
 }

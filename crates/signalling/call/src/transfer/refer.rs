@@ -13,7 +13,7 @@ use crate::setup::gate;
 use schema::Referral;
 use sip::addr::NameAddr;
 use sip::uri::unescape;
-use sip::{Message, Name};
+use sip::{Message, Name, status};
 
 /// A parsed REFER.
 #[derive(Clone, Debug)]
@@ -29,44 +29,45 @@ pub(crate) struct ReferRequest {
 }
 
 /// Parses and validates a REFER from the party on `by`, or returns the status that rejects it.
-pub(crate) fn read(
+pub(crate) fn parse_refer(
     core: &CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     by: MediaSide,
     message: &Message,
 ) -> Result<ReferRequest, u16> {
     // RFC 3515 §2.4.2: exactly one Refer-To.
     let mut targets = message.lines(Name::ReferTo);
-    let target = targets.next().and_then(NameAddr::parse).ok_or(400_u16)?;
+    let target = targets.next().and_then(NameAddr::parse).ok_or(status::BAD_REQUEST)?;
     if targets.next().is_some() || message.lines(Name::ReferredBy).nth(1).is_some() {
-        return Err(400);
+        return Err(status::BAD_REQUEST);
     }
-    let uri = target.parsed_uri().ok_or(400_u16)?;
+    let uri = target.parsed_uri().ok_or(status::BAD_REQUEST)?;
     if uri.params.get("method").is_some_and(|method| !method.eq_ignore_ascii_case("INVITE")) {
-        return Err(603);
+        return Err(status::DECLINE);
     }
-    let replaces = uri.header_values("Replaces").next().map(|value| unescape(value).ok_or(400_u16)).transpose()?;
-    let number = match core.party(by) {
+    let replaces =
+        uri.header_values("Replaces").next().map(|value| unescape(value).ok_or(status::BAD_REQUEST)).transpose()?;
+    let number = match core.party_on_side(by) {
         _ if uri.is_emergency() => Some(target.uri.to_owned()),
-        Some(sender) => numbers::target(env.view, sender.origin(), &uri),
+        Some(sender) => numbers::target_of_uri(context.view, sender.to_routing_origin(), &uri),
         None => uri.number(),
     };
-    let number = number.filter(|number| !number.is_empty()).ok_or(404_u16)?;
+    let number = number.filter(|number| !number.is_empty()).ok_or(status::NOT_FOUND)?;
     let subscribes = !message.get_other("Refer-Sub").is_some_and(|value| value.trim().starts_with("false"));
     let referred_by = message.get(Name::ReferredBy).map(Box::from);
     Ok(ReferRequest { number, replaces, subscribes, referred_by })
 }
 
 /// Accepts a REFER by responding with 202.
-pub(crate) fn accept(
+pub(crate) fn accept_refer(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     server: u32,
     by: MediaSide,
     asked: &ReferRequest,
 ) {
-    let contact = core.contact(env, &core.paths[0].leg(by).flow, by);
-    core.refuse_with(env, server, 202, |reply| {
+    let contact = core.build_leg_contact(context, &core.leg_pairs[0].leg(by).flow, by);
+    core.respond_with_headers(context, server, status::ACCEPTED, |reply| {
         reply.add(Name::Contact, contact);
         reply.add(Name::Allow, crate::capabilities::ALLOW_HEADER_VALUE);
         if !asked.subscribes {
@@ -77,8 +78,8 @@ pub(crate) fn accept(
 
 /// The policy for a REFER from this side: that of the sending trunk. A SIP user has none, so its peer's trunk decides.
 /// Between two SIP users the REFER is forwarded.
-pub(crate) fn policy(core: &CommonState, side: MediaSide) -> Referral {
-    let of = |side| core.party(side).and_then(|party| party.trunk().map(|trunk| trunk.refer));
+pub(crate) fn referral_policy(core: &CommonState, side: MediaSide) -> Referral {
+    let of = |side| core.party_on_side(side).and_then(|party| party.trunk().map(|trunk| trunk.refer));
     of(side).or_else(|| of(side.other())).unwrap_or(Referral::Pass)
 }
 
@@ -86,16 +87,17 @@ pub(crate) fn policy(core: &CommonState, side: MediaSide) -> Referral {
 /// be requested in either of its calls.
 pub(crate) fn is_emergency(
     core: &CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     side: MediaSide,
     message: &Message,
 ) -> bool {
-    let (Some(sender), Ok(ReferRequest { number, replaces, .. })) = (core.party(side), read(core, env, side, message))
+    let (Some(sender), Ok(ReferRequest { number, replaces, .. })) =
+        (core.party_on_side(side), parse_refer(core, context, side, message))
     else {
         return false;
     };
     if replaces.is_some() {
         return core.has_emergency_service() || names_emergency_call(message);
     }
-    gate::plan_target(core, env, &sender, &number).is_ok_and(|(_, plan)| plan.emergency && !plan.is_test)
+    gate::plan_target(core, context, &sender, &number).is_ok_and(|(_, plan)| plan.emergency && !plan.is_test)
 }

@@ -50,7 +50,8 @@ fn world_with(more: &str) -> World {
              ingress = {{ from = ['192.0.2.{host}'], plan = 'all', deny = ['7'] }}"
         )
     });
-    (world.node.view, world.node.effects) = (view(&[TABLES, &trunks.concat()].concat()), Some(Vec::new()));
+    world.node.view = view(&[TABLES, &trunks.concat()].concat());
+    world.node.effects = Some(Vec::new());
     world
 }
 
@@ -62,7 +63,9 @@ fn talking(more: &str, number: &str) -> World {
 }
 
 fn action(kind: ActionKind, argument: &str) -> CallAction {
-    let (kind, argument, account) = (kind.into(), argument.into(), Some("acme".into()));
+    let kind = kind.into();
+    let argument = argument.into();
+    let account = Some("acme".into());
     CallAction { kind, argument, account, max_digits: 3, timeout_seconds: 5, ..CallAction::default() }
 }
 
@@ -164,7 +167,8 @@ fn placed_call_passes_the_gate_but_an_emergency_call_is_never_refused() {
         [(DENIED, None, None), (TO_BOB, Some(ChannelRefusal::Channels), None), (TO_BOB, None, Some(Money(0)))]
     {
         let mut world = world_with("");
-        (world.node.policy.admit, world.node.policy.credit) = (admit, credit);
+        world.node.policy.admit = admit;
+        world.node.policy.credit = credit;
         place(&mut world, called, vec![action(Play, "no-credit")]);
         world.run_for(SECOND * 20);
         assert!(world.agents[BOB].seen.last.is_none());

@@ -42,7 +42,8 @@ fn user_authenticates_by_digest_and_presents_its_own_number() {
 /// A call's channel releases, and the CANCEL, BYE and final responses that end it, in order.
 fn clearing_order(caller: AgentScript, callee: AgentScript) -> Vec<String> {
     let mut world = World::new(6, NetworkFaults::default(), caller, vec![callee]);
-    (world.node.view, world.node.effects) = (view(PARTNER_TABLES), Some(Vec::new()));
+    world.node.view = view(PARTNER_TABLES);
+    world.node.effects = Some(Vec::new());
     world.call("442071230000");
     world.run_for(MINUTE);
     let step = |effect: &Effect| {

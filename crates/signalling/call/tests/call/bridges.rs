@@ -407,7 +407,8 @@ fn inbound_charge_ends_when_the_outside_caller_leaves() {
 fn inbound_charge_ends_when_the_callers_colleague_has_left_too() {
     let tables = TABLES.replace("to = 'menu:main'", "to = 'trunk:t4'").replace("'49', rate", "'44', rate");
     let mut world = calling_with(&tables.replace("sell_deck", "inbound_deck"), "0", [""; 4], AgentScript::default());
-    let (address, script) = ("192.0.2.2:5062".parse().expect("an address"), world.agents[BOB].script.clone());
+    let address = "192.0.2.2:5062".parse().expect("an address");
+    let script = world.agents[BOB].script.clone();
     world.agents[ALICE] = Agent::new(address, world.node.address, script);
     world.agents[ALICE].name = "colleague".into();
     world.act(BOB, |bob, now| bob.call(now, MENU));

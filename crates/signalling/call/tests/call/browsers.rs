@@ -150,7 +150,8 @@ fn takeover_reinvite_reaches_a_browser_at_its_new_registration() {
     let mut world = call(PLAIN, with_media(ANSWER), true);
     let [ours, theirs] = keys();
     world.node.input(world.now, &mut world.net, 0, Input::MediaSecured { side: MediaSide::B, stream: 0, ours, theirs });
-    let (before, after) = (world.agents[BOB].address, "192.0.2.77:41000".parse().expect("an address"));
+    let before = world.agents[BOB].address;
+    let after = "192.0.2.77:41000".parse().expect("an address");
     world.agents[BOB].address = after;
     world.node.policy.unreachable.push(before);
     world.node.policy.returned = Some(after);

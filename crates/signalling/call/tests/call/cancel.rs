@@ -21,7 +21,8 @@ fn cancel_at_every_moment_leaves_nothing_behind() {
     for ms in 0..400 {
         let world = cancelling_after(ms, AgentScript::default());
         let trace = world.trace();
-        let (caller, callee) = (&world.agents[0].seen, &world.agents[1].seen);
+        let caller = &world.agents[0].seen;
+        let callee = &world.agents[1].seen;
         assert_eq!(caller.finals.len(), 1, "{ms} ms\n{trace}");
         if caller.finals[0] == 487 {
             assert!(callee.requests.is_empty() || callee.ended, "the callee hears of it, {ms} ms\n{trace}");

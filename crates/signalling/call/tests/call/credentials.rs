@@ -43,7 +43,8 @@ fn every_request_forwarded_to_a_carrier_answers_its_challenge() {
             agent.request(now, method, "application/sdp", &body);
         });
         world.run_for(SECOND);
-        let (caller, carrier) = (&world.agents[CALLER].seen, &world.agents[CARRIER].seen);
+        let caller = &world.agents[CALLER].seen;
+        let carrier = &world.agents[CARRIER].seen;
         let heard = if method == "INVITE" { caller.finals.last() } else { caller.replies.last().map(|(_, code)| code) };
         assert_eq!(heard, Some(&200), "{method}\n{}", world.trace());
         assert_eq!(carrier.asked.len(), carrier.requests.len() / 2, "each is asked once\n{}", world.trace());

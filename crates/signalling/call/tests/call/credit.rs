@@ -128,13 +128,15 @@ fn takeover_before_the_ledger_responds_adopts_the_attempts_reservation() {
     {
         let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         world.node.view = view(&TABLES.replace("BILLING", billing));
-        (world.node.policy.bundle_seconds, world.node.policy.is_ledger_slow) = (bundle_seconds, true);
+        world.node.policy.bundle_seconds = bundle_seconds;
+        world.node.policy.is_ledger_slow = true;
         world.call("497700900123");
         world.run_for(SECOND * 2);
         world.fail_over(SECOND);
         let call = &world.node.calls[0];
-        let adopted = call.reservations().into_iter().filter(|(.., amount)| *amount != Money::ZERO);
-        let adopted: Vec<_> = adopted.map(|(attempt, book, amount)| (amount, call.spent(attempt, &book))).collect();
+        let adopted = call.credit_reservations().into_iter().filter(|(.., amount)| *amount != Money::ZERO);
+        let adopted: Vec<_> =
+            adopted.map(|(attempt, book, amount)| (amount, call.spent_credit(attempt, &book))).collect();
         assert_eq!(adopted, [(first_minute, first_minute)], "{billing}, {bundle_seconds} s");
     }
 }
@@ -150,7 +152,8 @@ fn lasts_within(daily: Option<Money>, rate_keys: &str, credit: i64, bundle_secon
     let tables = TABLES.replace("BILLING", &billing).replace("\"44\",", &format!("\"44\", {rate_keys}"));
     let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.node.view = view(&tables);
-    (world.node.policy.credit, world.node.policy.bundle_seconds) = (Some(Money(credit)), bundle_seconds);
+    world.node.policy.credit = Some(Money(credit));
+    world.node.policy.bundle_seconds = bundle_seconds;
     world.node.policy.daily_credit = daily;
     world.call("447700900123");
     world.run_for(SECOND * 20);

@@ -35,7 +35,8 @@ fn hold_stops_relaying_and_resume_restarts_it() {
     let mut world = talking();
     for (agent, side) in [(0, MediaSide::A), (1, MediaSide::B)] {
         reinvite(&mut world, agent, "sendonly");
-        let (holder, held) = (last(&world, side), last(&world, side.other()));
+        let holder = last(&world, side);
+        let held = last(&world, side.other());
         assert!(holder.sends && !holder.receives, "{}", world.trace());
         assert!(!held.sends && held.receives);
         reinvite(&mut world, agent, "inactive");
@@ -81,7 +82,8 @@ fn a_reinvite_without_offer_is_answered_in_the_ack() {
     for agent in [0, 1] {
         world.act(agent, |agent, now| agent.request(now, "INVITE", "", b""));
         world.run_for(Duration::from_secs(1));
-        let (asked, other) = (&world.agents[agent].seen, &world.agents[1 - agent].seen);
+        let asked = &world.agents[agent].seen;
+        let other = &world.agents[1 - agent].seen;
         let offer = asked.answer.as_ref().map(|answer| answer.body()).expect("an offer in the 200");
         assert!(String::from_utf8_lossy(&offer).contains("c=IN IP4 192.0.2.100"), "{}", world.trace());
         assert!(
@@ -144,7 +146,8 @@ fn a_call_ended_by_the_media_timeout_lasts_until_its_last_packet() {
         world.assert_settled();
         world.node.rows.remove(0)
     };
-    let (whole, cut) = (row_after(Duration::ZERO), row_after(MINUTE));
+    let whole = row_after(Duration::ZERO);
+    let cut = row_after(MINUTE);
     assert!(whole.duration_ms >= 77_000);
     assert_eq!((cut.duration_ms, cut.ended.0), (whole.duration_ms - 60_000, whole.ended.0 - 60_000));
     let never = row_after(MINUTE * 5);

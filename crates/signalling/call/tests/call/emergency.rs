@@ -234,7 +234,9 @@ fn callback_passes_suspension_blocks_and_limits_for_an_hour() {
     assert_eq!(dial(&mut world, PBX, from(DESK), RECEPTION), 403, "the account itself stays suspended");
 
     let policy = &mut world.node.policy;
-    (policy.admit, policy.full, policy.credit) = (Some(ChannelRefusal::Channels), vec!["pbx"], Some(Money(0)));
+    policy.admit = Some(ChannelRefusal::Channels);
+    policy.full = vec!["pbx"];
+    policy.credit = Some(Money(0));
     assert_eq!(dial(&mut world, OTHER, from("+19115550000"), RECEPTION), 200, "{}", world.trace());
     world.fail_over(SECOND);
     world.run_for(100 * SECOND);
@@ -329,7 +331,8 @@ fn callback_does_not_lift_the_limits_of_a_paying_caller() {
         ]);
         dial(&mut world, PBX, from(DESK), "911");
         hang_up(&mut world, PBX);
-        (world.node.policy.credit, world.node.policy.admit) = (credit, admit);
+        world.node.policy.credit = credit;
+        world.node.policy.admit = admit;
         assert_eq!(dial(&mut world, OTHER, AgentScript::default(), RECEPTION), status);
     }
 }
@@ -371,7 +374,8 @@ fn number_and_address_come_from_the_presented_did_or_else_a_default() {
 fn every_trunk_is_tried_with_the_location_and_then_without() {
     for (failing, rounds) in [(AgentScript::refuses(500), 2), (AgentScript::unresponsive(), 3)] {
         let mut world = world_with(&[(r#""911", trunks = ["e911""#, ", 'other'")]);
-        (world.agents[CARRIER].script, world.agents[OTHER].script) = (failing.clone(), failing);
+        world.agents[CARRIER].script = failing.clone();
+        world.agents[OTHER].script = failing;
         world.agents[PBX].script = from(DESK);
         world.call("911");
         world.run_for(200 * SECOND);
@@ -423,7 +427,8 @@ fn transfer_carries_the_location_and_passes_limits_also_after_a_takeover() {
     let broken = "192.0.2.4:5060".parse().expect("an address");
     world.agents.push(Agent::new(broken, world.node.address, AgentScript::refuses(403)));
     assert_eq!(dial(&mut world, PBX, from(DESK), "+12025550199"), 200);
-    (world.node.policy.full, world.node.policy.credit) = (vec!["e911"], Some(Money(0)));
+    world.node.policy.full = vec!["e911"];
+    world.node.policy.credit = Some(Money(0));
     // The duration limit expires while the emergency service rings.
     world.agents[CARRIER].script.answers[0].after = 15 * SECOND;
     world.act(PBX, |agent, now| agent.refer(now, "<sip:911@192.0.2.100>"));
@@ -492,7 +497,8 @@ fn redirect_carries_the_callers_location_and_passes_limits_also_after_a_takeover
         world.agents[OTHER].script =
             AgentScript { headers: vec![("Contact", target.to_owned())], ..AgentScript::refuses(302) };
         world.agents[CARRIER].script.answers[0].after = 5 * SECOND;
-        (world.node.policy.full, world.node.settings.max_attempts) = (vec!["e911"], 1);
+        world.node.policy.full = vec!["e911"];
+        world.node.settings.max_attempts = 1;
         world.call("200");
         world.run_for(2 * SECOND);
         world.fail_over(SECOND);

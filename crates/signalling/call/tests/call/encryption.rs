@@ -113,7 +113,8 @@ fn each_leg_is_encrypted_as_its_row_specifies() {
         ] {
             let world = call(partners(ingress, egress), alice, &[bob]);
             assert_eq!(world.agents[ALICE].seen.finals, [200], "{ingress} {egress}\n{}", world.trace());
-            let ((alices, ours_a), (bobs, ours_b)) = (keys(&world, ALICE), keys(&world, BOB));
+            let (alices, ours_a) = keys(&world, ALICE);
+            let (bobs, ours_b) = keys(&world, BOB);
             assert_eq!((&*alices, &*bobs), (to_alice, to_bob), "{ingress} {alice} {egress} {bob}");
             let is_keyed = |media: &str| media.contains("crypto");
             assert_eq!(ours_a.len(), usize::from(is_keyed(alice)), "an answer has one line");
@@ -450,7 +451,8 @@ fn the_transferee_keeps_our_key_and_the_new_party_gets_its_own() {
     world.act(BOB, |agent, now| agent.refer(now, "<sip:+4930123456@example.com>"));
     world.run_for(SECOND * 3);
     assert!(world.agents[ALICE].is_talking() && world.agents[CAROL].is_talking(), "{}", world.trace());
-    let (alices, carols) = (keys(&world, ALICE).1, keys(&world, CAROL).1);
+    let alices = keys(&world, ALICE).1;
+    let carols = keys(&world, CAROL).1;
     assert_eq!(former[0], alices, "some phones fail to apply a new key");
     assert!(carols.iter().all(|key| !former[1].contains(key) && !alices.contains(key)));
     assert_eq!(protection(&world, MediaSide::A), sealed(&alices[0], &format!("{ALICE_KEY}|2^20|1:4")));

@@ -194,7 +194,9 @@ fn list_columns(section: &'static TableDescription, prefix: &str) -> Vec<(String
     let mut columns = Vec::new();
     for column in &section.columns {
         let path = format!("{prefix}{}", column.key);
-        if let Some(nested) = column.nested().filter(|_| !column.is_list) {
+        if let Some(nested) = column.nested()
+            && !column.is_list
+        {
             columns.extend(list_columns(nested, &format!("{path}.")));
         }
         columns.push((path, column));
@@ -233,7 +235,8 @@ fn is_essential(view: &View, (agent, number): (usize, &str)) -> bool {
             .get(&number)
             .is_some_and(|did| did.in_service() && is_served(did.account.as_ref()));
     }
-    let (trunk, user) = (view.trunk(AGENT_NAMES[agent]), view.user(AGENT_NAMES[agent]));
+    let trunk = view.trunk(AGENT_NAMES[agent]);
+    let user = view.user(AGENT_NAMES[agent]);
     let origin = match (trunk, user) {
         (Some(trunk), _) if trunk.ingress.is_some() => routing::CallOrigin::Trunk(trunk),
         (_, Some(user)) => routing::CallOrigin::User(user),
@@ -263,7 +266,8 @@ fn every_essential_call_that_a_changed_column_breaks_is_named() {
 
 /// Changes [`BREAKING_COLUMNS`] and one in `one_in` of the other columns, and places the calls after each change.
 fn check_changed_columns(seeds: std::ops::Range<u64>, one_in: u64) {
-    let (before, listeners) = (view(TABLES), usual_listeners());
+    let before = view(TABLES);
+    let listeners = usual_listeners();
     let defects = defective_calls(&before, &dry_run(&before, &listeners), NOW);
     assert!(!CALLS.into_iter().any(|call| is_named(&defects, call)), "{defects:?}");
     assert_eq!(Vec::from_iter(CALLS.into_iter().filter(|call| !connects(&before, &listeners, *call))), []);

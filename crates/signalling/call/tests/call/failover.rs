@@ -17,7 +17,8 @@ fn faults(seed: u64) -> NetworkFaults {
 
 /// Plays seeds whose switch dies after what it does.
 fn die(range: std::ops::Range<u64>) {
-    let (mut taken, mut answered) = (0, 0);
+    let mut taken = 0;
+    let mut answered = 0;
     for seed in range.clone() {
         let outage = Duration::from_millis(seed % 4 * 1_000);
         let world = play(

@@ -67,11 +67,11 @@ fn a_drained_node_stays_the_edge_of_its_phones() {
     for transport in [Transport::Udp, Transport::Tcp, Transport::Tls] {
         let mut world = talking(Some(transport));
         leave_first(&mut world, CALLEE, true);
-        assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeNodeDependence::InProgress));
+        assert_eq!(world.node.calls[0].dependence_on_node(FIRST_NODE), Some(EdgeNodeDependence::InProgress));
         world.run_for(SECOND / 4);
         assert_eq!(followed(&world), 2, "{transport:?}\n{}", world.trace());
-        assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeNodeDependence::Established));
-        assert_eq!(world.node.calls[0].dependence_on(OTHER_NODE), None);
+        assert_eq!(world.node.calls[0].dependence_on_node(FIRST_NODE), Some(EdgeNodeDependence::Established));
+        assert_eq!(world.node.calls[0].dependence_on_node(OTHER_NODE), None);
         bye_reaches(world, CALLEE);
     }
 }
@@ -81,7 +81,8 @@ fn a_call_over_a_connection_needs_its_edge_until_the_answer_is_acknowledged() {
     let mut world = World::new(11, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.node.view = view(&format!("{PARTNER_TABLES}\n{USER_ROW}"));
     world.node.policy.contacts = vec![world.agents[CALLEE].address];
-    (world.node.policy.over, world.node.policy.edge) = (Some(Transport::Tcp), FIRST_NODE);
+    world.node.policy.over = Some(Transport::Tcp);
+    world.node.policy.edge = FIRST_NODE;
     reach_only_through(&mut world, CALLEE, FIRST_NODE);
     world.call("442071230000");
     world.run_for(SECOND / 5);
@@ -89,10 +90,10 @@ fn a_call_over_a_connection_needs_its_edge_until_the_answer_is_acknowledged() {
     reach_only_through(&mut world, CALLER, OTHER_NODE);
     world.run_for(SECOND);
     assert!(world.node.calls[0].is_answered(), "{}", world.trace());
-    assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeNodeDependence::InProgress));
+    assert_eq!(world.node.calls[0].dependence_on_node(FIRST_NODE), Some(EdgeNodeDependence::InProgress));
     reach_only_through(&mut world, CALLEE, FIRST_NODE);
     world.run_for(SECOND * 5);
-    assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeNodeDependence::Established));
+    assert_eq!(world.node.calls[0].dependence_on_node(FIRST_NODE), Some(EdgeNodeDependence::Established));
 }
 
 /// The direct copy of the 200 has the same Contact here, as with a shared address, so the ACK could be for either.
@@ -108,7 +109,7 @@ fn a_late_ack_for_a_shared_contact_leaves_the_caller_at_its_edge() {
     reach_only_through(&mut world, CALLER, FIRST_NODE);
     world.run_for(SECOND * 5);
     assert_eq!(
-        world.node.calls[0].dependence_on(FIRST_NODE),
+        world.node.calls[0].dependence_on_node(FIRST_NODE),
         Some(EdgeNodeDependence::Established),
         "{}",
         world.trace()
@@ -139,7 +140,7 @@ fn trunks_that_any_node_reaches_do_not_depend_on_a_drained_node() {
     world.fail_over(SECOND);
     world.run_for(SECOND);
     assert_eq!((followed(&world), world.node.through), (2, 0), "{}", world.trace());
-    assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), None);
+    assert_eq!(world.node.calls[0].dependence_on_node(FIRST_NODE), None);
 }
 
 #[test]
@@ -149,7 +150,7 @@ fn a_trunk_whose_firewall_admits_one_node_is_reached_through_that_node() {
         leave_first(&mut world, party, true);
         world.run_for(SECOND * 3 / 4);
         assert_eq!(followed(&world), 2, "{}", world.trace());
-        assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeNodeDependence::Established));
+        assert_eq!(world.node.calls[0].dependence_on_node(FIRST_NODE), Some(EdgeNodeDependence::Established));
         bye_reaches(world, party);
     }
 }

@@ -32,7 +32,8 @@ fn each_fork_has_a_dialog_of_its_own_and_the_first_answer_wins() {
     };
     let world = run(AgentScript::hanging_up(2_000), callee);
     world.assert_settled();
-    let (caller, callee) = (&world.agents[0].seen, &world.agents[1].seen);
+    let caller = &world.agents[0].seen;
+    let callee = &world.agents[1].seen;
     assert_eq!(caller.tags.len(), 2, "{}", world.trace());
     assert_eq!(caller.finals, [200], "{}", world.trace());
     assert_eq!(callee.acks, 2, "both answers are acknowledged\n{}", world.trace());
@@ -74,7 +75,8 @@ fn answer_without_sdp_uses_the_early_sdp_of_its_fork() {
     };
     let world = run(AgentScript::hanging_up(1_000), callee);
     world.assert_settled();
-    let (early, answer) = (&world.agents[1].seen, &world.agents[0].seen.answer);
+    let early = &world.agents[1].seen;
+    let answer = &world.agents[0].seen.answer;
     assert!(early.requests.contains(&Method::Bye), "{}", world.trace());
     let body = answer.as_ref().and_then(sip::Message::sdp).expect("the caller hears the description again");
     assert!(String::from_utf8_lossy(&body).contains("c=IN IP4 192.0.2.100"));

@@ -16,8 +16,8 @@ const RECEIVED: &str = "<sip:+33700000001@inside>;index=1, <sip:+447700900123@in
 fn sent(policy: &str, keys: &[&str], number: &str, headers: &[(&'static str, &str)]) -> [String; 2] {
     let headers = headers.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
     let caller = AgentScript { headers, user: FORWARDING_DID, ..AgentScript::default() };
-    let (mut world, keys) =
-        (World::new(1, NetworkFaults::default(), caller, vec![AgentScript::default()]), keys.join("\n"));
+    let mut world = World::new(1, NetworkFaults::default(), caller, vec![AgentScript::default()]);
+    let keys = keys.join("\n");
     world.node.view = view(&format!(
         "account = [{{ name = 'acme', currency = 'EUR', plan = 'all' }}]
          plan = [{{ name = 'all', route = [{{ prefix = '', trunks = ['out'] }}] }}]

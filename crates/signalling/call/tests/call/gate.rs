@@ -123,7 +123,7 @@ fn cases() -> impl Strategy<Value = Case> {
         has_code_routes: keys[1],
         has_margin: keys[2],
         did_has_account: keys[3] || call.0 == F::AlwaysForwarded,
-        caller_credit: caller_credit.filter(|_| call.0.is_forwarded()),
+        caller_credit: if call.0.is_forwarded() { caller_credit } else { None },
     })
 }
 
@@ -152,7 +152,8 @@ impl Case {
 
     fn customer(&self, name: &str, host: u8) -> String {
         let (country, national) = self.destination;
-        let (prefix, is_payer) = (format!("{country}{}", &national[..2]), name == self.payer());
+        let prefix = format!("{country}{}", &national[..2]);
+        let is_payer = name == self.payer();
         let rate = match if is_payer { self.rate } else { Rate::Priced } {
             Rate::Priced => format!(", {{ prefix = \"{prefix}\", rate = \"{}\" }}", if is_payer { "2" } else { "3" }),
             Rate::Closed => format!(", {{ prefix = \"{prefix}\", closed = true }}"),
@@ -305,7 +306,7 @@ proptest! {
             let of_caller = case.flow.is_forwarded().then(|| format!("acme {LOCAL_RATE}"));
             let all = of_caller.into_iter().chain(rate.map(|rate| format!("{} {rate}", case.payer())));
             prop_assert_eq!(charged(&world), all.collect::<Vec<_>>().join(", "), "{}", trace);
-            let reserved = world.node.calls[0].reservations();
+            let reserved = world.node.calls[0].credit_reservations();
             let of_payer = (!case.limit.is_empty()).then_some(case.payer());
             let limited: Vec<_> = of_payer.into_iter().chain(case.caller_credit.map(|_| "acme")).collect();
             let of_leg = reserved.iter().filter(|(attempt, _, amount)| *attempt == row.attempt && *amount > Money::ZERO);

@@ -159,7 +159,7 @@ fn former_node_fetches_back_a_party_whose_new_node_has_failed() {
     world.node.address = former_address;
     world.run_for(SECOND * 40);
     assert_eq!(media_targets(&world), before, "{}", world.trace());
-    assert!(world.node.calls[0].is_quiet() && !world.trace().contains("BYE sip:"), "{}", world.trace());
+    assert!(world.node.calls[0].is_ready_to_move() && !world.trace().contains("BYE sip:"), "{}", world.trace());
 }
 
 #[test]

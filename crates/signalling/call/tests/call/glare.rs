@@ -322,7 +322,8 @@ fn request_that_overtakes_the_other_partys_ack_is_deferred() {
 
 /// A request of the caller's with this branch and To, as a proxy that forks or a confused peer may send it.
 fn stray(world: &mut World, method: Method, cseq: u32, to: &str) -> Option<u16> {
-    let (from, switch) = (world.agents[0].address, world.node.address);
+    let from = world.agents[0].address;
+    let switch = world.node.address;
     let bytes = MessageBuilder::request(method, "sip:442071230000@192.0.2.100")
         .header(Name::Via, format_args!("SIP/2.0/UDP {from};branch=z9hG4bK-other-way-{cseq};rport"))
         .header(Name::MaxForwards, 70)

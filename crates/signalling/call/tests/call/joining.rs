@@ -368,7 +368,8 @@ fn transfer_target_gets_a_media_address_of_its_own_family() {
         bound,
         advertised: bound.to_string().into(),
     });
-    (world.node.effects, world.node.policy.has_v6) = (Some(Vec::new()), true);
+    world.node.effects = Some(Vec::new());
+    world.node.policy.has_v6 = true;
     transfer(&mut world);
     world.run_for(SECOND * 40);
     let is_offer = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains("c=IN IP6");

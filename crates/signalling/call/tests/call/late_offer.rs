@@ -58,7 +58,8 @@ fn a_hold_can_be_ended_after_the_held_party_has_refreshed_it() {
 #[test]
 fn an_invite_with_replaces_and_without_sdp_gets_our_offer() {
     let mut world = calling("", NO_LATE_OFFER, caller(), callee());
-    let (address, dialog) = ("192.0.2.1:5062".parse().expect("an address"), world.caller().dialog_id());
+    let address = "192.0.2.1:5062".parse().expect("an address");
+    let dialog = world.caller().dialog_id();
     let script = AgentScript { headers: vec![("Replaces", dialog)], ..caller() };
     world.agents[2] = Agent::new(address, world.node.address, script);
     world.agents[2].name = "second-phone".into();

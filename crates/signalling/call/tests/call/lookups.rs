@@ -170,7 +170,8 @@ fn takeover_keeps_finished_lookups_and_repeats_the_pending_one() {
     let rows = lookup("a", "provides = ['lrn', 'name']") + &lookup("b", "provides = 'block'");
     let clean = || Some(Outcome::Answered(Answer::default()));
     for (pending, after_ms) in [(true, 200), (false, 30), (false, 3_000)] {
-        let mut world = world(&rows, [ported(LRN), clean().filter(|_| !pending), clean()]);
+        let second_reply = if pending { None } else { clean() };
+        let mut world = world(&rows, [ported(LRN), second_reply, clean()]);
         world.call(DIALLED);
         world.run_for(Duration::from_millis(after_ms));
         world.fail_over(SECOND);
@@ -188,7 +189,8 @@ fn rn_of_a_paying_customer_is_used_only_if_its_trunk_is_trusted() {
         world.node.view = view(&(TABLES.replace("KEYS", keys) + &lookup("l", "provides = 'lrn'")));
         call(world, &format!("sip:{DIALLED};npdi;rn=3035550000;cic=+15555@192.0.2.100"))
     };
-    let (trusted, untrusted) = (with("trust_rn = true,"), with(""));
+    let trusted = with("trust_rn = true,");
+    let untrusted = with("");
     assert_ported(&trusted, DIALLED);
     assert_eq!([&trusted, &untrusted].map(|world| world.node.policy.inquiries.len()), [0, 1]);
     assert!(invite(&untrusted, ALPHA).uri().starts_with(&format!("sip:{DIALLED}@")));
@@ -217,7 +219,8 @@ fn signing_server_signs_dialled_and_forwarded_calls_that_lack_a_signature() {
     let tables = TABLES.replace("KEYS", "").replace(r#"currency = "USD", "#, r#"currency = "USD", plan = "us", "#);
     let tables = [tables, did, lookup("a", "provides = 'signature'"), lookup("b", "provides = 'signature'")].concat();
     let sign = |origid| crate::shaken::key().shaken("13125550100", &DIALLED[1..], Default::default(), "A", origid);
-    let (servers, callers) = (sign("server"), sign("caller"));
+    let servers = sign("server");
+    let callers = sign("caller");
     for (number, received, queries) in
         [(DIALLED, None, "a=answered"), (forwarding, None, ""), (DIALLED, Some(&callers), "")]
     {

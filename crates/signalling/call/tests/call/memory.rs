@@ -133,6 +133,7 @@ fn a_whole_call_stays_within_its_allocations() {
         ALLOCATIONS.get() - before
     };
     // The first call also fills caches.
-    let (_, count) = (allocations(), allocations());
+    let _ = allocations();
+    let count = allocations();
     assert!(count <= 710, "{count} allocations");
 }

@@ -154,7 +154,8 @@ fn invites(world: &World, agent: usize) -> usize {
 
 #[test]
 fn a_menu_keeps_the_channel_of_its_account_through_a_takeover() {
-    let is_counted = |world: &World| world.node.calls.iter().flat_map(call::Call::accounts).any(|it| &**it == "acme");
+    let is_counted =
+        |world: &World| world.node.calls.iter().flat_map(call::Call::accounts_with_channels).any(|it| &**it == "acme");
     let mut world = in_menu([answers(100), rings(), rings(), rings()]);
     assert!(is_counted(&world));
     world.fail_over(SECOND);
@@ -209,7 +210,8 @@ fn member_without_a_free_channel_does_not_ring() {
 #[test]
 fn dids_fallback_follows_the_outcome_of_the_whole_group() {
     let did = "to = 'group:all'\non_busy = 'announcement:no-credit'\non_no_answer = 'announcement:not-allowed'";
-    let (busy, gone) = (|| AgentScript::refuses(486), || AgentScript::refuses(503));
+    let busy = || AgentScript::refuses(486);
+    let gone = || AgentScript::refuses(503);
     for (one, expected) in [(rings(), "not-allowed"), (busy(), "no-credit")] {
         let mut world = calling(did, [one, busy(), gone(), gone()]);
         settle(&mut world);
@@ -289,7 +291,8 @@ fn in_menu_by_the_minute(billing: &str) -> World {
 
 /// The seconds and the amount that an account is billed in all CDR rows.
 fn billed(world: &World, account: &str) -> (u64, Money) {
-    let (mut seconds, mut amount) = (0, Money::ZERO);
+    let mut seconds = 0;
+    let mut amount = Money::ZERO;
     for row in &world.node.rows {
         for tariff in row.deal.iter().flat_map(|deal| deal.tariffs_of(account)) {
             let billed = tariff.charge(row.duration_ms);

@@ -25,7 +25,8 @@ fn tables(keys: &str, ingress: &str, egress: &str) -> View {
 
 fn talking(view: View, target: &str, caller: AgentScript) -> World {
     let mut world = World::new(3, NetworkFaults::default(), caller, vec![AgentScript::default(); 3]);
-    (world.node.view, world.node.effects) = (view, Some(Vec::new()));
+    world.node.view = view;
+    world.node.effects = Some(Vec::new());
     world.call(target);
     world.run_for(SECOND * 2);
     assert!(world.agents[CALLER].is_talking() && world.agents[CALLEE].is_talking(), "{}", world.trace());
@@ -281,11 +282,15 @@ fn no_valid_rules_change_the_course_of_a_random_call() {
         let faults = NetworkFaults { loss: rng.random(200), duplication: rng.random(100), jitter_ms: rng.random(200) };
         let how = RandomCallSettings { faults, deaths: (seed % 3) as u32, ..RandomCallSettings::default() };
         let [plain, ruled] = [tables("", "", ""), tables("", &ingress, &egress)].map(|view| {
-            sent(&testkit::play_with(seed, &how, |it| (it.node.view, it.node.effects) = (view, Some(Vec::new()))))
+            sent(&testkit::play_with(seed, &how, |it| {
+                it.node.view = view;
+                it.node.effects = Some(Vec::new());
+            }))
         });
         let case = format!("seed {seed}\ningress:\n{ingress}\negress:\n{egress}");
         for (plain, ruled) in plain.iter().zip(&ruled) {
-            let (message, text) = (&ruled.1, text(&ruled.1));
+            let message = &ruled.1;
+            let text = text(&ruled.1);
             assert_eq!(essentials(ruled), essentials(plain), "{case}\n{text}");
             // The ACK of a failure belongs to its transaction, and a 481 to no leg.
             let is_exempt = matches!(message.code(), Some(100 | 481)) || message.method() == Method::Ack;

@@ -254,10 +254,8 @@ fn remaining_party_is_asked_for_its_codecs_before_the_call_is_transcoded() {
                 dial(&mut world, ANN_CALLING, MOBILE);
             }
             transfer(&mut world, CALLER, MOBILE, is_attended.then_some(ANN_CALLING));
-            let (summary, case) = (
-                world.node.calls[0].summary(world.now),
-                format!("{formats} {is_forbidden} {is_attended}\n{}", world.trace()),
-            );
+            let summary = world.node.calls[0].summary(world.now);
+            let case = format!("{formats} {is_forbidden} {is_attended}\n{}", world.trace());
             assert_eq!(
                 world.agents[CALLER].seen.notified.last().map(|it| it.0),
                 Some(codec.map_or(488, |_| 200)),

@@ -156,13 +156,14 @@ fn a_forwarded_call_ends_when_either_account_runs_out_also_after_a_takeover() {
         .replace("name = \"bravo\"\ncurrency", &format!("name = \"bravo\"\n{limit}\ncurrency"));
     for (account, three_minutes) in [("acme", 30_000), ("bravo", 9_000_000)] {
         let mut world = world(&tables);
-        (world.node.policy.credit, world.node.policy.credit_account) = (Some(Money(three_minutes)), Some(account));
+        world.node.policy.credit = Some(Money(three_minutes));
+        world.node.policy.credit_account = Some(account);
         let mut world = call(world, "3125550101");
         let reserved = [(1, "bravo".into(), Money(3_000_000)), (1, "acme".into(), Money(10_000))];
         let node = &world.node;
         let context = NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
         let restored = Call::restore(&node.calls[0].checkpoint(world.now), Duration::ZERO, &context, world.now);
-        assert_eq!(restored.expect("readable").reservations(), reserved);
+        assert_eq!(restored.expect("readable").credit_reservations(), reserved);
         world.fail_over(SECOND);
         world.run_for(SECOND * 300);
         let row = world.node.rows.last().expect("a final CDR");
@@ -284,7 +285,8 @@ fn assert_one_late_answer(rows: &[CdrRow], orderer: Option<&str>) {
     let late: Vec<_> =
         rows.iter().filter(|row| ["answered too late", "answer not used"].contains(&&*row.reason)).collect();
     let [row] = late[..] else { panic!("{rows:#?}") };
-    let (bill, payer) = (row.bill(), &*row.deal.as_deref().expect("a cost").payer);
+    let bill = row.bill();
+    let payer = &*row.deal.as_deref().expect("a cost").payer;
     assert_eq!((&*row.egress_trunk, row.is_final, payer), ("first", false, orderer.unwrap_or("")));
     assert_eq!((bill.sell_amount.is_some(), bill.buy_billed_seconds), (orderer.is_some(), Some(60)));
     assert_eq!(row.deal.iter().flat_map(|deal| deal.payers()).count(), usize::from(orderer.is_some()));
@@ -388,7 +390,7 @@ fn a_redirected_leg_keeps_the_origin_of_the_caller_through_takeovers() {
 
 /// The accounts in which the call holds a channel.
 fn counted(world: &World) -> Vec<&str> {
-    let accounts = world.node.calls.iter().flat_map(Call::accounts).map(|account| &**account);
+    let accounts = world.node.calls.iter().flat_map(Call::accounts_with_channels).map(|account| &**account);
     accounts.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
 }
 
@@ -469,7 +471,7 @@ fn charges_continue_through_transfers_and_takeovers() {
 fn expected_emergency_callback_does_not_lift_the_credit_limit_of_a_caller() {
     for (credit, code) in [(0, 402), (3_000_000, 200)] {
         let mut world = world(&tables("credit_limit = '10'", ""));
-        world.node.settings.callbacks.expect(
+        world.node.settings.callbacks.expect_callbacks(
             world.now.mono,
             [(
                 call::EmergencyCaller { number: "+19005550100".parse().unwrap(), party: String::new(), device: None },
@@ -512,7 +514,8 @@ fn cancelled_forwarded_leg_keeps_its_credit_until_its_invite_is_over() {
         world.agents[0].script.cancel = Some(SECOND);
         world.agents[CARRIER].script = AgentScript::unresponsive();
         let mut world = call(world, number);
-        let pending = |world: &World| world.node.calls.iter().flat_map(Call::chargeable_abandoned).collect::<Vec<_>>();
+        let pending =
+            |world: &World| world.node.calls.iter().flat_map(Call::chargeable_abandoned_attempts).collect::<Vec<_>>();
         assert_eq!((world.node.rows.len(), pending(&world)), (1, kept));
         world.run_for(SECOND * 35);
         assert!(pending(&world).is_empty());
@@ -607,7 +610,7 @@ fn unused_answer_has_its_cost_recorded_and_is_never_charged_to_the_caller() {
             world.agents[CARRIER].script = carrier.clone();
             let mut world = call(world, number);
             world.run_for(SECOND * 20);
-            assert_one_late_answer(&world.node.rows, forwarder.filter(|_| holds_credit));
+            assert_one_late_answer(&world.node.rows, if holds_credit { forwarder } else { None });
             assert!(world.node.rows.iter().all(|row| &*row.ingress_account == "acme"));
         }
     }
@@ -624,7 +627,8 @@ fn caller_pays_for_the_wait_after_a_transferring_carrier_has_hung_up() {
         world.run_for(SECOND * 25);
         world.act(0, Agent::hang_up);
         world.run_for(SECOND * 60);
-        let (mut sold_seconds, mut bought_ms) = (0, 0);
+        let mut sold_seconds = 0;
+        let mut bought_ms = 0;
         for (row, deal) in world.node.rows.iter().filter_map(|row| Some((row, row.deal.as_deref()?))) {
             sold_seconds += deal.tariffs_of("acme").map(|tariff| tariff.charge(row.duration_ms).seconds).sum::<u64>();
             bought_ms += deal.bought.map_or(0, |_| row.duration_ms);

@@ -17,7 +17,8 @@ fn mobile(header: &'static str) -> AgentScript {
 
 fn report_reservation(world: &mut World) {
     world.act(CALLER, |agent, now| {
-        (agent.script.more_sdp, agent.script.media) = (QOS_MET, None);
+        agent.script.more_sdp = QOS_MET;
+        agent.script.media = None;
         let offer = agent.describe("sendrecv");
         agent.request(now, "UPDATE", "application/sdp", &offer);
     });

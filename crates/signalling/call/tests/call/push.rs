@@ -24,7 +24,8 @@ fn call(gateway: &str, caller: AgentScript, desk: Option<AgentScript>) -> World 
         World::new(3, NetworkFaults::default(), caller, vec![AgentScript::default(), desk.unwrap_or_default()]);
     world.node.view = view(&[PARTNER_TABLES, user, gateway].concat());
     world.node.policy.contacts = world.agents[APP..].iter().take(phones).map(|phone| phone.address).collect();
-    (world.node.policy.app, world.node.effects) = (Some(world.agents[APP].address), Some(Vec::new()));
+    world.node.policy.app = Some(world.agents[APP].address);
+    world.node.effects = Some(Vec::new());
     world.call("101");
     world.run_for(SECOND);
     world

@@ -34,8 +34,9 @@ fn answer_that_crosses_a_failover_is_released_and_not_forwarded() {
         AgentScript { rings: Vec::new(), answers: answers(Duration::from_millis(19_999)), ..AgentScript::default() };
     let next = AgentScript { answers: answers(SECOND * 5), ..AgentScript::default() };
     let world = settled(calling(AgentScript::hanging_up(1_000), vec![first, next]));
-    let (caller, first, next) =
-        (&world.agents[CALLER].seen, &world.agents[FIRST_CARRIER].seen, &world.agents[NEXT_CARRIER].seen);
+    let caller = &world.agents[CALLER].seen;
+    let first = &world.agents[FIRST_CARRIER].seen;
+    let next = &world.agents[NEXT_CARRIER].seen;
     assert_eq!(caller.finals, [200], "{}", world.trace());
     assert!(first.acks == 1 && first.ended, "{}", world.trace());
     assert_eq!(next.requests, [Method::Invite, Method::Bye], "{}", world.trace());

@@ -267,8 +267,15 @@ fn requests_after_the_answer_are_numbered_above_all_probes() {
     world.run_for(SECOND);
     let numbers = Vec::from_iter(world.node.effects.iter().flatten().filter_map(|(_, effect)| {
         let call::Effect::Send { bytes, to, .. } = effect else { return None };
-        let message = sip::Message::parse(bytes.clone()).ok().filter(|_| to.remote == world.agents[ALICE].address)?;
-        message.cseq().filter(|_| matches!(message.method(), Method::Options | Method::Bye)).map(|cseq| cseq.number)
+        if to.remote != world.agents[ALICE].address {
+            return None;
+        }
+        let message = sip::Message::parse(bytes.clone()).ok()?;
+        if matches!(message.method(), Method::Options | Method::Bye) {
+            message.cseq().map(|cseq| cseq.number)
+        } else {
+            None
+        }
     }));
     assert!(matches!(numbers[..], [first, second, bye] if first < second && second < bye), "{numbers:?}");
 }
@@ -389,7 +396,7 @@ fn a_call_that_waits_for_its_channel_is_routed() {
     world.run_for(Duration::from_millis(1));
     let call = &world.node.calls[0];
     assert!(!call.is_answered());
-    assert_eq!(call.peers().len(), 1, "nobody was called yet");
+    assert_eq!(call.takeover_peer_addresses().len(), 1, "nobody was called yet");
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
     assert_talks(world, BOB);

@@ -98,7 +98,8 @@ fn offer_rejected_during_ringing_does_not_become_the_session() {
     let mut world = World::new(5, NetworkFaults::default(), caller, vec![callee]);
     world.call("442071230000");
     world.run_for(SECOND);
-    (world.agents[1].script.moves, world.agents[0].script.media) = (vec![(488, &[][..])], Some(OTHER_CODEC));
+    world.agents[1].script.moves = vec![(488, &[][..])];
+    world.agents[0].script.media = Some(OTHER_CODEC);
     assert_eq!(offer(&mut world, 0, "UPDATE", "sendrecv").code(), Some(488), "{}", world.trace());
     world.agents[0].script.media = None;
     world.run_for(SECOND * 2);
@@ -116,7 +117,8 @@ fn offer_rejected_during_ringing_does_not_become_the_session() {
 fn takeover_does_not_repeat_a_rejected_offer() {
     for who in [0, 1] {
         let mut world = talking(AgentScript::default(), AgentScript::default());
-        (world.agents[1 - who].script.moves, world.agents[who].script.media) = (vec![(488, &[][..])], Some(FAX));
+        world.agents[1 - who].script.moves = vec![(488, &[][..])];
+        world.agents[who].script.media = Some(FAX);
         offer(&mut world, who, "INVITE", "sendrecv");
         world.agents[who].script.media = None;
         let heard = [0, 1].map(|who| world.agents[who].seen.within.len());
@@ -158,7 +160,8 @@ fn changes_in_a_refresh_answer_are_sent_to_the_other_party() {
             allowing(ALLOW_WITHOUT_UPDATE),
             allowing(ALLOW_WITHOUT_UPDATE),
         );
-        (world.agents[1].script.port, world.agents[1].script.formats) = (port, formats);
+        world.agents[1].script.port = port;
+        world.agents[1].script.formats = formats;
         world.run_for(SECOND * 50);
         let heard = world.agents[0].seen.within.iter().map(text).collect::<String>();
         assert!(heard.contains(sent_sdp), "{heard}\n{}", world.trace());
@@ -194,8 +197,8 @@ fn immediate_reinvite_from_the_callee_waits_for_the_caller() {
     assert_eq!(offer(&mut world, 1, "INVITE", "sendonly").code(), Some(200), "{}", world.trace());
     assert_talking(&world);
     let line = |what: &str| world.net.trace.iter().position(|line| line.contains(what)).expect("sent");
-    let (acknowledged, asked) =
-        (line("192.0.2.1:5060 > 192.0.2.100:5060 ACK"), line("192.0.2.100:5060 > 192.0.2.1:5060 INVITE"));
+    let acknowledged = line("192.0.2.1:5060 > 192.0.2.100:5060 ACK");
+    let asked = line("192.0.2.100:5060 > 192.0.2.1:5060 INVITE");
     assert!(acknowledged < asked, "{}", world.trace());
     end(world, 0);
 }
@@ -249,7 +252,8 @@ fn hold_stays_in_effect_if_its_answer_ignores_the_direction() {
     assert!(text(&answer).contains("a=recvonly"), "{}", text(&answer));
     // Half an hour later both sessions are refreshed.
     world.run_for(SECOND * 1_000);
-    let (holder, held) = (last(&world, MediaSide::A), last(&world, MediaSide::B));
+    let holder = last(&world, MediaSide::A);
+    let held = last(&world, MediaSide::B);
     assert!(holder.sends && !holder.receives && held.receives && !held.sends, "{}", world.trace());
     end(world, 1);
 }

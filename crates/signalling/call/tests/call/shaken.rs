@@ -19,7 +19,8 @@ const TECH_PREFIX: &str = "tech_prefix = \"99\"";
 const NO_KEY: (&str, &str) = ("sign = 'k'", "max_age_seconds = 30");
 
 pub(crate) fn key() -> stir::PassportSigningKey {
-    let (mut params, pair) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().expect("a key"));
+    let mut params = rcgen::CertificateParams::default();
+    let pair = rcgen::KeyPair::generate().expect("a key");
     let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
     params.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 26], list));
     let certificate = params.self_signed(&pair).expect("signed").pem();
@@ -102,7 +103,8 @@ fn signature_and_verstat_reach_the_cdr_after_a_takeover() {
         world.act(0, testkit::Agent::hang_up);
         world.run_for(SECOND * 120);
         let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
-        let (x5u, verstat) = ("https://cr.example/1".into(), "TN-Validation-Passed".into());
+        let x5u = "https://cr.example/1".into();
+        let verstat = "TN-Validation-Passed".into();
         assert_eq!(row.takeovers, 1);
         assert_eq!(row.extension.stir.as_deref(), Some(&StirRecord { attestation, origid, x5u, verstat, identity }));
     }

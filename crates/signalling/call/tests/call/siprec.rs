@@ -289,7 +289,8 @@ fn each_recorder_has_its_own_session_and_only_a_required_one_ends_the_call() {
 #[test]
 fn attended_transfer_names_the_party_of_the_other_call() {
     let mut world = calling([recorder(), recorder()]);
-    let (line, address) = (world.agents.len(), "192.0.2.2:5062".parse().expect("an address"));
+    let line = world.agents.len();
+    let address = "192.0.2.2:5062".parse().expect("an address");
     world.agents.push(Agent::new(address, world.node.address, AgentScript::default()));
     world.act(line, |agent, now| agent.call(now, "+4930123456"));
     world.run_for(SECOND * 2);

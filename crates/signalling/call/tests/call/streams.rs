@@ -24,7 +24,8 @@ fn call(caller: AgentScript, callee: AgentScript) -> World {
 
 /// One party offers these media, the other one answers with those.
 fn reinvite(world: &mut World, agent: usize, offer: &'static str, answer: &'static str) {
-    (world.agents[agent].script.media, world.agents[1 - agent].script.media) = (Some(offer), Some(answer));
+    world.agents[agent].script.media = Some(offer);
+    world.agents[1 - agent].script.media = Some(answer);
     world.node.media_updates.clear();
     world.act(agent, |agent, now| {
         let body = agent.describe("sendrecv");
@@ -97,7 +98,8 @@ fn a_stream_is_added_and_gets_ports_of_its_own() {
             reinvite(&mut world, agent, AUDIO_THEN_FAX, answer);
             let fax = |side: u16| medias([("audio", 0), ("image", 20_004 + 2 * side)]);
             assert_eq!((sent_sdp(&world, 0), sent_sdp(&world, 1)), (fax(0), fax(1)), "{}", world.trace());
-            let (audio, fax) = (last_update(&world, MediaSide::A, 0), last_update(&world, MediaSide::A, 1));
+            let audio = last_update(&world, MediaSide::A, 0);
+            let fax = last_update(&world, MediaSide::A, 1);
             assert!(!audio.sends && !audio.receives && audio.remote.is_none(), "{audio:?}");
             assert!(fax.sends && fax.receives && fax.protocol == MediaProtocol::Datagrams, "{fax:?}");
         }

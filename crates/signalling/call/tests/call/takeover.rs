@@ -81,7 +81,8 @@ fn both_parties_move_to_the_new_node_and_keep_talking() {
         assert!(invite.top_via().is_some_and(|via| via.host == SUCCESSOR), "{}", world.trace());
         assert!(invite.contact().is_some_and(|contact| contact.uri.contains(SUCCESSOR)));
         assert!(invite.cseq().is_some_and(|cseq| cseq.number >= 1_016), "{:?}", invite.cseq());
-        let (was, is) = (String::from_utf8_lossy(&before).into_owned(), text(&invite));
+        let was = String::from_utf8_lossy(&before).into_owned();
+        let is = text(&invite);
         assert!(is.contains(&format!("c=IN IP4 {SUCCESSOR}")) && is.contains("a=sendrecv"), "{is}");
         assert!(version(&is) > version(&was), "{was}\n{is}");
         assert_eq!(was.split(' ').nth(1), is.split(' ').nth(1), "the same session");
@@ -519,9 +520,9 @@ fn a_joined_party_gets_its_pending_update_from_the_new_node() {
 fn a_call_knows_its_resources_and_its_destinations() {
     let world = usual();
     let call = &world.node.calls[0];
-    let channels: Vec<_> = call.channels().map(|trunk| trunk.name.to_string()).collect();
+    let channels: Vec<_> = call.trunks_with_channels().map(|trunk| trunk.name.to_string()).collect();
     assert_eq!(channels, ["ingress", "egress"]);
-    let peers: Vec<IpAddr> = call.peers().iter().map(SocketAddr::ip).collect();
+    let peers: Vec<IpAddr> = call.takeover_peer_addresses().iter().map(SocketAddr::ip).collect();
     assert_eq!(peers, [world.agents[ALICE].address.ip(), world.agents[BOB].address.ip()]);
     assert!(call.is_answered() && !call.is_emergency());
 }
@@ -560,7 +561,8 @@ fn talking_to(party: &str, set: impl FnOnce(&mut World)) -> World {
 fn takeover_reaches_a_phone_at_its_new_registration() {
     for over in [Transport::Tls, Transport::Tcp] {
         let mut world = talking_over(over, PHONE);
-        let (before, after) = (world.agents[BOB].address, "192.0.2.77:41000".parse().expect("an address"));
+        let before = world.agents[BOB].address;
+        let after = "192.0.2.77:41000".parse().expect("an address");
         world.agents[BOB].address = after;
         if over == Transport::Tcp {
             // That is detected by trying to connect. Over TLS no connection is attempted, and messages are lost.

@@ -74,7 +74,8 @@ fn bypassed_media_goes_from_end_to_end() {
         vec![AgentScript::default()],
     );
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
-    let (to_callee, to_caller) = (world.agents[1].seen.sdp.clone(), world.agents[0].seen.sdp.clone());
+    let to_callee = world.agents[1].seen.sdp.clone();
+    let to_caller = world.agents[0].seen.sdp.clone();
     assert!(to_callee.is_some_and(|sdp| String::from_utf8_lossy(&sdp).contains("c=IN IP4 192.0.2.1\r")));
     assert!(to_caller.is_some_and(|sdp| String::from_utf8_lossy(&sdp).contains("c=IN IP4 192.0.2.2\r")));
     assert!(world.node.media_updates.is_empty());

@@ -26,7 +26,8 @@ fn tables(account: &str, did: &str) -> String {
 fn send(tables: &str, to: &str, first: AgentScript, outcome: Option<ChangeOutcome>) -> (u16, [bool; 2], String) {
     let mut world =
         World::new(8, NetworkFaults::default(), AgentScript::default(), vec![first, AgentScript::default()]);
-    (world.node.view, world.node.policy.contacts) = (view(tables), Vec::new());
+    world.node.view = view(tables);
+    world.node.policy.contacts = Vec::new();
     world.node.policy.replies = [outcome.map(|outcome| ExternalQueryReply::Messaging(Some(outcome)))].into();
     world.act(0, |agent, now| agent.page(now, to, &"x".repeat(161)));
     world.run_for(Duration::from_secs(90));

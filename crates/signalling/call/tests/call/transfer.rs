@@ -472,7 +472,8 @@ fn cdr_of_the_transferor_lacks_a_withheld_number() {
         world.run_for(SECOND * 5);
         refer(&mut world, BOB, TO_CAROL);
         world.run_for(SECOND * 3);
-        let (own, transferred) = (&world.node.rows[0], world.node.opened.last().expect("answered"));
+        let own = &world.node.rows[0];
+        let transferred = world.node.opened.last().expect("answered");
         assert_eq!((&*own.caller_in, &*transferred.caller_in, transferred.attempt), ("+447700900123", expected, 2));
         end(world, ALICE);
     }

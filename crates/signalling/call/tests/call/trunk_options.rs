@@ -71,7 +71,8 @@ fn pracks(world: &World) -> [usize; 2] {
 
 #[test]
 fn each_leg_has_prack_as_its_trunk_specifies() {
-    let (local, off) = ("prack = \"local\"", "prack = \"off\"");
+    let local = "prack = \"local\"";
+    let off = "prack = \"off\"";
     for (ingress, egress, caller, is_offered, expected) in [
         ("", "", with_100rel("Supported"), true, [1, 1]),
         ("", local, AgentScript::default(), true, [0, 1]),
@@ -200,7 +201,9 @@ fn tenants_share_a_certificate_and_are_distinguished_by_host() {
         )
     };
     // The caller's Request-URI has the host 192.0.2.100, whose first label is 192.
-    let (named, other, base) = (tenant("a", "tenant = \"192\""), tenant("b", "tenant = \"b\""), tenant("c", ""));
+    let named = tenant("a", "tenant = \"192\"");
+    let other = tenant("b", "tenant = \"b\"");
+    let base = tenant("c", "");
     for (trunks, expected) in [
         ([&*other, &*named, &*base].concat(), Some(("a", "@192.sbc.example:5060>"))),
         ([&*other, &*base].concat(), Some(("c", "@sbc.example:5060>"))),
@@ -209,7 +212,8 @@ fn tenants_share_a_certificate_and_are_distinguished_by_host() {
         let mut world = World::new(1, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         world.node.view = view(&(PARTNER_TABLES.replace("192.0.2.1/32", "192.0.2.9") + &trunks));
         world.node.proven = Some([Box::from("hub.example")].into());
-        let (bound, advertised) = (world.node.address, "sbc.example:5060".into());
+        let bound = world.node.address;
+        let advertised = "sbc.example:5060".into();
         world.node.locals.sip = vec![call::LocalListener { transport: Transport::Udp, bound, advertised }];
         let world = dial(world, Duration::from_millis(450));
         let trunk = world.node.opened.first().map(|row| &*row.ingress_trunk);

@@ -72,7 +72,7 @@ fn checkpoint_of_a_queued_takeover_keeps_the_time_of_the_first_failure() {
     let World { node, now, .. } = &talking();
     let mut bytes = node.calls[0].checkpoint(*now);
     for seconds in [2, 5] {
-        bytes = Checkpoint::unconfirmed(&bytes, now.mono, now.mono + SECOND * seconds).expect("readable");
+        bytes = Checkpoint::with_last_known_alive(&bytes, now.mono, now.mono + SECOND * seconds).expect("readable");
     }
     let cx = NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
     let mut call = Call::restore(&bytes, SECOND * 9, &cx, now.after(SECOND * 9)).expect("readable");
@@ -106,6 +106,27 @@ fn a_cut_off_node_bills_a_silent_party_only_if_it_responds() {
 }
 
 #[test]
+fn bye_outlasts_an_outage_of_a_minute_only_during_a_partition() {
+    use call::NodeConnectivity::{CutOff, Partitioned, Whole};
+    for connectivity in [Partitioned, CutOff, Whole] {
+        let mut world = talking();
+        let node = &mut world.node;
+        let cx = NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
+        node.calls[0].watch_audio(&cx, world.now, [Some(Duration::ZERO); 2], connectivity);
+        world.agents[CALLEE].script.unresponsive = true;
+        world.act(0, testkit::Agent::hang_up);
+        world.run_for(SECOND * 60);
+        assert!(world.agents[CALLEE].is_talking(), "{connectivity:?}");
+
+        world.agents[CALLEE].script.unresponsive = false;
+        world.run_for(SECOND * 5);
+
+        let is_released = !world.agents[CALLEE].is_talking();
+        assert_eq!(is_released, connectivity != Whole, "{connectivity:?}: {}", world.trace());
+    }
+}
+
+#[test]
 fn billed_time_runs_again_when_audio_returns_during_an_unanswered_media_restart() {
     let mut world = talking();
     world.agents[0].script.unresponsive = true;
@@ -115,7 +136,7 @@ fn billed_time_runs_again_when_audio_returns_during_an_unanswered_media_restart(
     node.calls[0].watch_audio(&cx, world.now, [Some(SECOND * 2); 2], call::NodeConnectivity::CutOff);
     node.input(world.now, &mut world.net, 0, Input::MediaMissing);
     world.run_for(SECOND * 10);
-    assert!(!world.node.calls[0].is_quiet(), "the pause is unanswered: {}", world.trace());
+    assert!(!world.node.calls[0].is_ready_to_move(), "the pause is unanswered: {}", world.trace());
     report_quiet(&mut world, Duration::ZERO);
     let end = world.now.wall.0;
     hang_up(&mut world, "operator");

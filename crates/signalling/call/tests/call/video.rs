@@ -28,7 +28,8 @@ fn video_shares_the_transport_of_the_audio_through_reinvites_and_a_takeover() {
         let mut world = call(offer, browser(96));
         secure(&mut world, MediaSide::B, audio);
         let check = |world: &World, step: &str| {
-            let (sdp, update) = (sent_sdp(world, BOB), browsers_update(world, video));
+            let sdp = sent_sdp(world, BOB);
+            let update = browsers_update(world, video);
             assert_eq!((&*streams(world, BOB), sdp.attribute("group")), ("audio video", Some("BUNDLE 0 1")), "{step}");
             let transports: Vec<_> = sdp.medias().map(|it| (it.port(), it.attribute("ice-ufrag"))).collect();
             assert_eq!(transports[0], transports[1], "{step}");

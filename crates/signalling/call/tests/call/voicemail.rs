@@ -177,7 +177,8 @@ fn party_that_replaces_the_owner_gets_only_the_greeting() {
 
 #[test]
 fn attended_transfer_in_either_call_closes_the_open_mailbox() {
-    let (to_mailbox, to_pbx) = (0, 3);
+    let to_mailbox = 0;
+    let to_pbx = 3;
     for (referring, replaced) in [(to_mailbox, to_pbx), (to_pbx, to_mailbox)] {
         let mut world = dial("to = 'trunk:pbx'", phone("alice"), "*97");
         reply(&mut world, VoicemailAction::Open, opened(false));
@@ -200,7 +201,7 @@ fn attended_transfer_in_either_call_closes_the_open_mailbox() {
 fn mailbox_takes_no_channel_so_that_a_full_account_can_use_it() {
     let world = dial(TO_MAILBOX, AgentScript::default(), DID);
     assert!(world.agents[0].is_talking(), "{}", world.trace());
-    assert!(world.node.calls.iter().flat_map(call::Call::accounts).all(|it| &**it != "acme"));
+    assert!(world.node.calls.iter().flat_map(call::Call::accounts_with_channels).all(|it| &**it != "acme"));
 }
 
 #[test]
@@ -224,7 +225,8 @@ fn full_mailbox_records_nothing_and_three_wrong_pins_end_the_call() {
 #[test]
 fn owner_types_ahead_hears_a_message_across_a_takeover_and_deletes_it() {
     let mut world = dial(TO_MAILBOX, AgentScript::default(), DID);
-    let (sound, id) = (Sound::from_ulaw(vec![7; 40_000]), || "m".to_owned());
+    let sound = Sound::from_ulaw(vec![7; 40_000]);
+    let id = || "m".to_owned();
     let find = |at, id| VoicemailAction::Find { is_heard: false, after: (Wall(at), id) };
     press(&mut world, "*2718#1");
     reply(&mut world, VoicemailAction::Open, opened(false));

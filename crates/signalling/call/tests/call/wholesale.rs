@@ -24,7 +24,8 @@ trunk = [
 
 fn market(tables: &str, alpha: AgentScript) -> World {
     let mut world = World::new(7, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 6]);
-    (world.node.view, world.agents[ALPHA].script) = (view(tables), alpha);
+    world.node.view = view(tables);
+    world.agents[ALPHA].script = alpha;
     world
 }
 
@@ -44,8 +45,8 @@ fn trying() -> AgentScript {
 
 #[test]
 fn only_a_carriers_own_refusal_leads_to_the_next_vendor() {
-    let [business, limited] =
-        [TABLES.replace("'carrier'", "'business'"), TABLES.replace("route =", "max_attempts = 1, route =")];
+    let business = TABLES.replace("'carrier'", "'business'");
+    let limited = TABLES.replace("route =", "max_attempts = 1, route =");
     for (tables, refusal, result) in [
         (TABLES, 402, 200),
         (TABLES, 403, 200),
@@ -74,7 +75,8 @@ fn neither_side_learns_the_other_even_after_a_takeover() {
         ..AgentScript::default()
     };
     let mut world = market(TABLES, script.clone());
-    (world.agents[ACME].script, world.node.effects) = (script, Some(Vec::new()));
+    world.agents[ACME].script = script;
+    world.node.effects = Some(Vec::new());
     dial(&mut world, ACME, SECOND * 3);
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
@@ -113,9 +115,13 @@ fn loop_through_the_only_vendor_stops_after_two_rounds_but_simultaneous_calls_pa
 #[test]
 fn call_that_returns_at_another_site_takes_another_vendor() {
     let [mut first, mut second] = [(); 2].map(|()| market(TABLES, trying()));
-    first.node.settings.loops.take_unsent(true);
+    first.node.settings.loops.take_unsent_notices(true);
     dial(&mut first, ACME, SECOND / 10);
-    second.node.settings.loops.receive(second.now.mono, &first.node.settings.loops.take_unsent(true));
+    second
+        .node
+        .settings
+        .loops
+        .apply_remote_notices(second.now.mono, &first.node.settings.loops.take_unsent_notices(true));
     dial(&mut second, BRAVO_LINES[0], SECOND * 2);
     assert!(second.agents[ALPHA].seen.invite.is_none() && second.agents[BETA].is_talking());
 }
@@ -140,13 +146,14 @@ fn calls_between_the_same_numbers_survive_a_long_pdd_at_one_site_or_two() {
         slow.rings.push(testkit::agent::ScriptedProvisionalResponse::plain(6_000, 180));
         let mut sites = [(); 2].map(|()| market(&TABLES.replace("['alpha', 'beta']", "['alpha']"), slow.clone()));
         let calls = [(0, ACME, pause), (0, ACME_LINES[0], pause), (last_site, ACME_LINES[1], SECOND * 9)];
-        sites.iter().for_each(|site| drop(site.node.settings.loops.take_unsent(true)));
+        sites.iter().for_each(|site| drop(site.node.settings.loops.take_unsent_notices(true)));
         for (site, line, wait) in calls {
             sites[site].act(line, |agent, now| agent.call(now, GHANA));
             for from in (0..wait.as_millis() / 50).flat_map(|_| [0, 1]) {
                 sites[from].run_for(SECOND / 20);
-                let (notices, to) = (sites[from].node.settings.loops.take_unsent(true), &sites[1 - from]);
-                to.node.settings.loops.receive(to.now.mono, &notices);
+                let notices = sites[from].node.settings.loops.take_unsent_notices(true);
+                let to = &sites[1 - from];
+                to.node.settings.loops.apply_remote_notices(to.now.mono, &notices);
             }
         }
         assert!(

@@ -7,14 +7,17 @@ use proto::{ActionKind, ActionState, CallAction};
 use testkit::Agent;
 
 pub(super) fn transfer(scene: &mut Scene) {
-    let (kind, argument, account) = (ActionKind::Transfer.into(), scene.number.into(), Some("acme".into()));
+    let kind = ActionKind::Transfer.into();
+    let argument = scene.number.into();
+    let account = Some("acme".into());
     scene.input(Input::Action(Box::new(CallAction { kind, argument, account, ..CallAction::default() })));
 }
 
 /// Like [`transfer`], but the PBX hangs up as soon as the transfer has begun.
 pub(super) fn transfer_and_leave(scene: &mut Scene) {
     transfer(scene);
-    let is_queued = |call: &call::Call| call.actions().last().is_some_and(|it| it.state() == ActionState::default());
+    let is_queued =
+        |call: &call::Call| call.api_actions().last().is_some_and(|it| it.state() == ActionState::default());
     for _ in 0..500 {
         scene.world.run_for(std::time::Duration::from_millis(20));
         if !scene.world.node.calls.iter().any(is_queued) {
@@ -31,13 +34,15 @@ pub(super) fn hand_over(scene: &mut Scene) {
 
 /// Starts to collect a digit that the caller never sends. Afterwards the call must be as it was.
 pub(super) fn collect(scene: &mut Scene) {
-    let (kind, argument, is_for_caller) = (ActionKind::Collect.into(), "no-credit".into(), Some(true));
+    let kind = ActionKind::Collect.into();
+    let argument = "no-credit".into();
+    let is_for_caller = Some(true);
     let action =
         CallAction { kind, argument, is_for_caller, max_digits: 1, timeout_seconds: 2, ..CallAction::default() };
     scene.input(Input::Action(Box::new(action)));
     scene.wait(1);
     for call in scene.world.node.calls.iter().take(1).filter(|call| !call.has_ended()) {
         let expected = if call.is_emergency() { ActionState::Failed } else { ActionState::Running };
-        assert_eq!(call.actions().last().map(CallAction::state), Some(expected), "{:?}", call.actions());
+        assert_eq!(call.api_actions().last().map(CallAction::state), Some(expected), "{:?}", call.api_actions());
     }
 }

@@ -94,8 +94,10 @@ fn converse(setup: &Setup, scene: &mut Scene, results: &mut Results) -> &'static
 }
 
 fn observe(scene: &Scene, rtp: RtpNumbering) -> Results {
-    let (relay, agents) = (Relay::of(scene), &scene.world.agents);
-    let (forward, back) = (relay.send(CALLER, TARGET, rtp), relay.send(TARGET, CALLER, rtp));
+    let relay = Relay::of(scene);
+    let agents = &scene.world.agents;
+    let forward = relay.send(CALLER, TARGET, rtp);
+    let back = relay.send(TARGET, CALLER, rtp);
     let encryption = [CALLER, TARGET].map(|party| if is_encrypted(&agents[party]) { "SRTP" } else { "RTP" });
     let has_location = agents[TARGET].seen.invite.as_ref().is_some_and(|it| it.get_other("Geolocation").is_some());
     let watched = scene.effects().iter().filter_map(|(_, effect)| {
@@ -131,7 +133,8 @@ fn offers(agents: &[Agent]) -> String {
 
 /// The time and the rates that an account is billed in these CDRs.
 fn charge<'a>(rows: impl Iterator<Item = &'a CdrRow>, account: &str, talk_seconds: u64) -> String {
-    let (mut seconds, mut rates) = (0, BTreeSet::new());
+    let mut seconds = 0;
+    let mut rates = BTreeSet::new();
     for row in rows {
         for tariff in row.deal.iter().flat_map(|deal| deal.tariffs_of(account)) {
             seconds += tariff.charge(row.duration_ms).seconds;

@@ -235,7 +235,8 @@ fn sdes(script: &mut AgentScript) {
 }
 
 fn requires_100rel(script: &mut AgentScript) {
-    (script.requires_100rel, script.rings[0].reliable) = (true, true);
+    script.requires_100rel = true;
+    script.rings[0].reliable = true;
 }
 
 fn requires_preconditions(script: &mut AgentScript) {
@@ -244,6 +245,6 @@ fn requires_preconditions(script: &mut AgentScript) {
 }
 
 fn answers_in_183(script: &mut AgentScript) {
-    (script.rings[0], script.quiet_answer) =
-        (ScriptedProvisionalResponse { sdp: true, ..ScriptedProvisionalResponse::plain(100, 183) }, true);
+    script.rings[0] = ScriptedProvisionalResponse { sdp: true, ..ScriptedProvisionalResponse::plain(100, 183) };
+    script.quiet_answer = true;
 }

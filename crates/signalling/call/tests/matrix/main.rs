@@ -107,7 +107,8 @@ impl Runner {
 
     /// The failed checks of a case. What its features state overrides the reference, which is thereby checked too.
     fn faults(&mut self, case: &Case) -> BTreeMap<Check, String> {
-        let (setup, mut expected) = (case.setup(), self.results(&case.reference()));
+        let setup = case.setup();
+        let mut expected = self.results(&case.reference());
         expected.extend(setup.expected.iter().map(|(check, result)| (*check, (*result).to_owned())));
         let compare = |(check, result): (Check, String)| {
             let wanted = expected.get(&check).filter(|wanted| **wanted != result && !setup.ignored.contains(&check))?;
@@ -119,7 +120,8 @@ impl Runner {
 
 #[test]
 fn every_combination_behaves_like_the_direct_call() {
-    let (mut runner, selection) = (Runner::default(), std::env::var("MATRIX").ok());
+    let mut runner = Runner::default();
+    let selection = std::env::var("MATRIX").ok();
     if let Some(name) = selection.clone().filter(|name| name != "all") {
         if name.starts_with("parties ") || name.starts_with("offer: ") {
             return;
@@ -131,7 +133,8 @@ fn every_combination_behaves_like_the_direct_call() {
         return assert_eq!(runner.faults(&case), BTreeMap::new(), "{results:?}\n{}", scene.trace());
     }
     // Each fault is reported once, for the simplest case that has it.
-    let (mut report, mut explained) = (Vec::new(), Vec::<(Case, Check)>::new());
+    let mut report = Vec::new();
+    let mut explained = Vec::<(Case, Check)>::new();
     let mut cases = Vec::from_iter(cases(selection.is_some()));
     cases.sort_by_key(|case| (case.features.len(), case.features.clone(), case.way != DIRECT));
     for case in &cases {

@@ -42,20 +42,28 @@ fn speech_and_digits(codec: u8, rtp: RtpNumbering) -> Vec<Packet> {
     let mut packets = Vec::new();
     let restart = if rtp == RtpNumbering::SequenceRestart { FRAMES / 2 } else { FRAMES };
     for frame in 0..FRAMES {
-        let (tick, sequence, payload) = (u32::from(frame), u16::from(frame % restart), vec![0xA0 + frame; 160]);
-        let (marker, timestamp) = (sequence == 0, tick * 160);
+        let tick = u32::from(frame);
+        let sequence = u16::from(frame % restart);
+        let payload = vec![0xA0 + frame; 160];
+        let marker = sequence == 0;
+        let timestamp = tick * 160;
         packets.push(Packet { tick, payload_type: codec, marker, sequence, timestamp, ssrc: 1, payload });
     }
     // Speech is measured before the digits, because the engine may mute it during one.
-    let (ssrc, mut sequence) = (if rtp == RtpNumbering::SeparateEvents { 2 } else { 1 }, u16::from(restart));
+    let ssrc = if rtp == RtpNumbering::SeparateEvents { 2 } else { 1 };
+    let mut sequence = u16::from(restart);
     for (start, code) in (u32::from(FRAMES)..).step_by(10).zip([1, 1, 2]) {
         for part in 0..6_u16 {
-            let (tick, [high, low]) = (start + u32::from(part), (160 * (part + 1).min(4)).to_be_bytes());
+            let tick = start + u32::from(part);
+            let [high, low] = (160 * (part + 1).min(4)).to_be_bytes();
             let payload = vec![code, if part >= 3 { 0x8A } else { 0x0A }, high, low];
-            let (marker, timestamp) = (part == 0, start * 160);
+            let marker = part == 0;
+            let timestamp = start * 160;
             packets.push(Packet { tick, payload_type: EVENT_PAYLOAD_TYPE, marker, sequence, timestamp, ssrc, payload });
             if rtp == RtpNumbering::SeparateEvents {
-                let (marker, timestamp, payload) = (false, tick * 160, vec![0xA0; 160]);
+                let marker = false;
+                let timestamp = tick * 160;
+                let payload = vec![0xA0; 160];
                 packets.push(Packet { tick, payload_type: codec, marker, sequence, timestamp, ssrc: 1, payload });
             }
             sequence += 1;
@@ -83,8 +91,10 @@ impl RelaySession<'_> {
             };
             return packets.into_iter().filter_map(renumber).collect();
         };
-        let (mut engine, mut sent) = (Engine::new(now, 1, plan.clone()), Vec::new());
-        let (end, mut packets) = (packets.last().map_or(0, |last| last.tick + 10), packets.into_iter().peekable());
+        let mut engine = Engine::new(now, 1, plan.clone());
+        let mut sent = Vec::new();
+        let end = packets.last().map_or(0, |last| last.tick + 10);
+        let mut packets = packets.into_iter().peekable();
         for tick in 0..end {
             let at = now.mono + Duration::from_millis(20) * tick;
             let mut out = |to: usize, output: EngineOutput<'_>| match output {
@@ -105,7 +115,9 @@ impl RelaySession<'_> {
 
 fn parse(tick: u32, bytes: &[u8]) -> Packet {
     let word = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
-    let (payload_type, marker, sequence) = (bytes[1] & 0x7F, bytes[1] > 0x7F, u16::from_be_bytes([bytes[2], bytes[3]]));
+    let payload_type = bytes[1] & 0x7F;
+    let marker = bytes[1] > 0x7F;
+    let sequence = u16::from_be_bytes([bytes[2], bytes[3]]);
     Packet { tick, payload_type, marker, sequence, timestamp: word(4), ssrc: word(8), payload: bytes[12..].to_vec() }
 }
 
@@ -123,7 +135,8 @@ impl Endpoint {
     fn of(agent: &Agent) -> Option<Self> {
         let [own, other] =
             [&agent.sent_sdp, &agent.seen.sdp].map(|sdp| SessionDescription::from_bytes(sdp.clone()?).ok());
-        let (own, other) = (own.as_ref()?.live_audio()?.1, other.as_ref()?.live_audio()?.1);
+        let own = own.as_ref()?.live_audio()?.1;
+        let other = other.as_ref()?.live_audio()?.1;
         let key = |of: &MediaDescription<'_>, peer: &MediaDescription<'_>| {
             Some(of.cryptos().find(|line| peer.cryptos().any(|it| it.tag == line.tag))?.key.to_owned())
         };
@@ -163,7 +176,9 @@ impl<'a> Relay<'a> {
             session.is_recorded |= matches!(effect, Effect::StartRecording { .. });
             if let Effect::UpdateMedia(update) = effect {
                 let side = &mut session.sides[update.side.index()];
-                *side = side.filter(|_| update.stage != NegotiationStage::Agreed).or(Some(&**update));
+                if side.is_none() || update.stage == NegotiationStage::Agreed {
+                    *side = Some(&**update);
+                }
             } else if let Effect::Engine(request) = effect {
                 if let MediaEngineRequest::Configure(plan) = &**request {
                     session.plan = plan.as_ref();
@@ -201,7 +216,8 @@ impl<'a> Relay<'a> {
     /// sides, or else what the receiver hears instead.
     fn path(&self, sender: Option<&Endpoint>, receiver: &Endpoint) -> Result<Vec<(CallId, usize)>, &'static str> {
         let mut path: Vec<(CallId, usize)> = Vec::new();
-        let ([mut to, mut from], mut key) = (receiver.addresses, receiver.keys[1].clone());
+        let [mut to, mut from] = receiver.addresses;
+        let mut key = receiver.keys[1].clone();
         while let Some(side) = (0..2).find(|side| self.address(*side) == from) {
             let mut unused = self.sessions.iter().filter(|(call, _)| path.iter().all(|(used, _)| used != *call));
             let (call, session, outgoing) = unused
@@ -240,7 +256,8 @@ impl<'a> Relay<'a> {
         let path = self.path(sender.as_ref(), &receiver)?;
         let formats = sender.map(|sender| sender.formats).unwrap_or_default();
         let codec = formats.iter().find(|number| **number != EVENT_PAYLOAD_TYPE).ok_or("no codec")?;
-        let (mut packets, mut info) = (speech_and_digits(*codec, rtp), String::new());
+        let mut packets = speech_and_digits(*codec, rtp);
+        let mut info = String::new();
         packets.retain(|packet| formats.contains(&packet.payload_type));
         for (call, side) in path.into_iter().rev() {
             packets = self.sessions[&call].forward(self.world.now, side, packets, &mut info);

@@ -142,7 +142,8 @@ fn cases_of(call: BaseCall, moments: &BTreeSet<Duration>) -> Vec<OfferCase> {
             for (kind, changes) in OFFER_KINDS {
                 for method in [Method::Invite, Method::Update] {
                     let BaseCall { way, delay, variant } = call;
-                    let (token, ms) = (method.token(), moment.as_millis());
+                    let token = method.token();
+                    let ms = moment.as_millis();
                     let name = format!("offer: {way} + {delay} + {variant}: {kind} by {token} of {sender} at {ms} ms");
                     let of_party = |party: &usize| {
                         Vec::from_iter(

@@ -115,7 +115,8 @@ impl Run {
     }
 
     fn steps(&mut self) {
-        let (Case { way, owner, .. }, payers) = (self.case, self.case.payers());
+        let Case { way, owner, .. } = self.case;
+        let payers = self.case.payers();
         self.world.call(ACME_DID);
         if way != Way::Forward {
             self.check("arrival", &["acme", "bravo"], &["bravo"], (way != Way::Menu).then_some((RECEPTION, CALLER_ID)));
@@ -190,7 +191,7 @@ impl Run {
         self.input(call, action(ActionKind::Transfer, account));
         let mut effects = self.world.node.effects.iter().flatten();
         effects.any(|(_, effect)| matches!(effect, Effect::Bridge(reply) if reply.1.status == 481))
-            && self.world.node.calls[call].actions().last().is_some_and(|it| it.state() == ActionState::Failed)
+            && self.world.node.calls[call].api_actions().last().is_some_and(|it| it.state() == ActionState::Failed)
     }
 
     /// The identity that a phone has received last.
@@ -214,7 +215,9 @@ impl Run {
 }
 
 fn action(kind: ActionKind, account: &str) -> Input {
-    let (kind, argument, account) = (kind.into(), TARGET_DID.into(), Some(account.into()));
+    let kind = kind.into();
+    let argument = TARGET_DID.into();
+    let account = Some(account.into());
     Input::Action(Box::new(CallAction { kind, argument, account, ..CallAction::default() }))
 }
 

@@ -158,7 +158,8 @@ impl Setup {
             script.detects_glare = true;
         }
         setup.scripts[TARGET].answers[0].after = Duration::from_millis(4_500);
-        (setup.scripts[PBX].user, setup.scripts[SECOND_LINE].user) = (DID, DID);
+        setup.scripts[PBX].user = DID;
+        setup.scripts[SECOND_LINE].user = DID;
         for recorder in [RECORDER, OTHER_RECORDER] {
             setup.scripts[recorder].media =
                 Some("m=audio 6000 RTP/AVP 8\r\na=recvonly\r\nm=audio 6002 RTP/AVP 8\r\na=recvonly\r\n");
@@ -216,7 +217,8 @@ impl Setup {
     pub(super) fn scene(&self, view: routing::View) -> Scene {
         let mut world =
             World::new(7, NetworkFaults::default(), self.scripts[CALLER].clone(), self.scripts[1..].to_vec());
-        (world.node.view, world.node.policy) = (view, self.policy.clone());
+        world.node.view = view;
+        world.node.policy = self.policy.clone();
         for party in &self.slow_parties {
             world.net.delays.insert(world.agents[*party].address, SLOW_LEG_DELAY);
         }
@@ -235,7 +237,8 @@ impl Setup {
         let [root, acme, accounts, trunks, ingress, caller, target, did, screen] =
             [Root, Acme, BothAccounts, AcmeTrunks, AcmeIngress, CallerTrunk, TargetTrunk, Did, Screen]
                 .map(|table| self.keys(table));
-        let (deck, rates) = ("sell_deck = 'sell'", self.rates);
+        let deck = "sell_deck = 'sell'";
+        let rates = self.rates;
         let (account_deck, trunk_deck) = if self.has_deck_on_trunk { ("", deck) } else { (deck, "") };
         let of_acme = format!("account = 'acme'\n{trunks}[trunk.ingress]\nplan = 'all'\n{ingress}{trunk_deck}");
         let owner: &str = if self.is_direct { &of_acme } else { "account = 'bravo'\n[trunk.ingress]\nplan = 'all'" };

@@ -17,7 +17,8 @@ fn send(case: &Case) -> [bool; 3] {
     let setup = case.setup().key(Table::Acme, "message_price = '0.05'");
     let tables = setup.tables().replace("egress.buy_deck", "messages = true\negress.buy_deck");
     let mut scene = setup.scene(testkit::tables::view(&tables));
-    let (world, number) = (&mut scene.world, scene.number);
+    let world = &mut scene.world;
+    let number = scene.number;
     let outcome =
         if setup.policy.credit.is_some_and(|it| it.0 == 0) { ChangeOutcome::NoCredit } else { ChangeOutcome::Done };
     world.node.policy.replies = [Some(ExternalQueryReply::Messaging(Some(outcome)))].into();
@@ -42,7 +43,8 @@ fn text_is_screened_like_the_direct_call_and_charged_only_if_it_is_sent() {
     let features = DIMENSIONS.into_iter().flat_map(names).filter(applies);
     let mut report = Vec::new();
     for case in features.flat_map(|name| [Case::new(DIRECT, &[name]), Case::new(DIRECT, &[name, "emergency"])]) {
-        let (setup, result) = (case.setup(), send(&case));
+        let setup = case.setup();
+        let result = send(&case);
         let passes = setup.expected[&Check::Outcome] != "not called";
         if result != [passes, passes, passes && !setup.is_emergency] {
             report.push(format!("{}: {result:?}", case.name()));

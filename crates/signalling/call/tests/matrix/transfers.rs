@@ -63,8 +63,10 @@ fn join_from_second_line(scene: &mut Scene) {
 
 fn with_party(setup: Setup, table: Table, agents: &[usize], (setting, sdes): Party) -> Setup {
     agents.iter().fold(setup.key(table, setting), |setup, agent| {
-        setup
-            .party(*agent, |it| (it.prefers_sdes, it.requires_sdes) = (sdes == Sdes::Preferred, sdes == Sdes::Required))
+        setup.party(*agent, |it| {
+            it.prefers_sdes = sdes == Sdes::Preferred;
+            it.requires_sdes = sdes == Sdes::Required;
+        })
     })
 }
 
@@ -87,7 +89,9 @@ fn faults(setup: &Setup, results: &Results, direct: &Results, before: [&Results;
 
 #[test]
 fn parties_that_can_call_each_other_can_be_transferred_to_each_other() {
-    let (mut runner, mut report, selection) = (Runner::default(), Vec::new(), std::env::var("MATRIX").ok());
+    let mut runner = Runner::default();
+    let mut report = Vec::new();
+    let selection = std::env::var("MATRIX").ok();
     let direct = PARTIES.map(|caller| {
         PARTIES.map(|target| {
             let setup = JOIN_METHODS[0].1(between(caller, target));
@@ -99,7 +103,8 @@ fn parties_that_can_call_each_other_can_be_transferred_to_each_other() {
     let variants =
         Vec::from_iter(ARRIVALS.iter().flat_map(|arrival| RECORDINGS.map(|recording| [*arrival, recording])));
     for [caller, pbx, target] in triples {
-        let (reference, before) = (&direct[caller][target], [&direct[caller][pbx], &direct[pbx][target]]);
+        let reference = &direct[caller][target];
+        let before = [&direct[caller][pbx], &direct[pbx][target]];
         if before.iter().chain([&reference]).any(|call| call[&Check::Outcome] != "connected") {
             continue;
         }

@@ -151,12 +151,12 @@ fn describe_whole(whole: &CallSpanAttributes, attributes: &mut Vec<KeyValue>) {
 
 fn sides(stats: &MediaStats) -> impl Iterator<Item = KeyValue> {
     let side = |name: &str, which: MediaSide| {
-        let side = stats.side(which);
+        let side = stats.side_stats(which);
         [
             count(&format!("media.{name}.packets"), side.packets),
             count(&format!("media.{name}.lost"), side.lost),
             figure(&format!("media.{name}.jitter_ms"), side.jitter_ms),
-            figure(&format!("media.{name}.mos"), stats.mos(which)),
+            figure(&format!("media.{name}.mos"), stats.mos_including_gaps(which)),
             count(&format!("media.{name}.silent_ms"), u64::from(side.silent_ms)),
         ]
     };

@@ -38,9 +38,9 @@ impl Node {
             let cx = NodeContext { view: &self.view, settings: &self.settings, locals: &self.locals };
             let age = now.mono.since(written.mono);
             let mut call = Call::restore(bytes, age, &cx, now).expect("a checkpoint of our own");
-            self.books.acquired += i64::try_from(call.channels().count()).unwrap_or(0);
+            self.books.acquired += i64::try_from(call.trunks_with_channels().count()).unwrap_or(0);
             if let Some((node, is_running)) = self.policy.previous {
-                call.leave_node(node, is_running);
+                call.prepare_to_leave_node(node, is_running);
             }
             if self.policy.takes_over_tentatively {
                 call.mark_tentative();

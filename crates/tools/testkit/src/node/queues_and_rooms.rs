@@ -16,7 +16,7 @@ impl Node {
     pub(super) fn distribute(&mut self, now: Now) {
         let tables = self.view.tables();
         if self.coordinator.expire(now.mono, tables, |_| false) {
-            let busy: Vec<Name> = self.calls.iter().flat_map(Call::lines).map(|line| line.user).collect();
+            let busy: Vec<Name> = self.calls.iter().flat_map(Call::blf_users).map(|line| line.user).collect();
             let line =
                 |user: Name| (user.clone(), if busy.contains(&user) { PhoneState::Busy } else { PhoneState::Idle });
             let lines = self.coordinator.watched(tables).into_iter().map(line).collect();

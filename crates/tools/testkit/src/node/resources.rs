@@ -40,7 +40,7 @@ impl Node {
     }
 
     pub(super) fn reserve_for_attempt(&mut self, wants: &[CreditReservation]) -> bool {
-        let legs = 1 + self.calls.iter().flat_map(Call::chargeable_abandoned).map(|_| 1).sum::<i64>();
+        let legs = 1 + self.calls.iter().flat_map(Call::chargeable_abandoned_attempts).map(|_| 1).sum::<i64>();
         let granted: Option<Vec<_>> = wants.iter().map(|wants| self.least_granted(wants, legs)).collect();
         granted.map(|granted| self.attempt_reservations = granted).is_some()
     }

@@ -53,7 +53,8 @@ impl Quarter {
     fn billing(&self, account: &str) -> AccountSnapshot<'_> {
         let (side, owner) = ledger::vendor::account_of(account)
             .map_or((BalanceSide::Customer, account), |it| (BalanceSide::Vendor, it));
-        let (node, view) = (&self.switch.sites[0].node, &self.switch.view);
+        let node = &self.switch.sites[0].node;
+        let view = &self.switch.view;
         let written = node.entries.lock().clone().into_iter().filter(|entry| *entry.account == *account);
         let latest: BTreeMap<_, _> = written.map(|entry| (entry.position(), entry)).collect();
         AccountSnapshot {
@@ -88,7 +89,8 @@ impl Quarter {
     fn close(&mut self, cycle: BillingPeriod) {
         self.close_vendors(cycle);
         for (account, cycle) in BILLED_ACCOUNTS.into_iter().zip([BillingPeriod::Monthly, cycle, cycle]) {
-            let (billing, period) = (self.billing(account), self.last_period(account, cycle));
+            let billing = self.billing(account);
+            let period = self.last_period(account, cycle);
             if billing.history.closed_through() >= Some(period.last) {
                 continue;
             }
@@ -113,8 +115,11 @@ impl Quarter {
 
     /// Credits, cancels or reissues an account's last invoice, or posts a one-off charge. Returns which it did.
     fn correct(&mut self, random: &mut SeededRng) -> &'static str {
-        let (account, amount, reference) = (random.pick(&BILLED_ACCOUNTS), "0.37".to_owned(), self.now.to_string());
-        let (billing, records) = (self.billing(account), self.records(account));
+        let account = random.pick(&BILLED_ACCOUNTS);
+        let amount = "0.37".to_owned();
+        let reference = self.now.to_string();
+        let billing = self.billing(account);
+        let records = self.records(account);
         let last =
             records.iter().rev().find_map(|record| invoice_of(record).unwrap()).filter(|it| !it.is_credit_note());
         let (kind, changes) = if let Some(invoice) = last {
@@ -136,13 +141,14 @@ impl Quarter {
 
     /// An account's revenue in a month, summed over a report's rows.
     fn reported(&self, billing: &AccountSnapshot<'_>, months: [&str; 2], kind: Kind, by: &[Dimension]) -> i64 {
-        let (account, currency) = (billing.account.name.to_string(), billing.account.currency.to_string());
+        let account = billing.account.name.to_string();
+        let currency = billing.account.currency.to_string();
         let timezone = billing.account.timezone.as_deref().unwrap().to_owned();
         let calendar = Calendar::of(Some(&timezone));
         let credit = |entry: &LedgerEntry| {
             let EntryKind::Bundle { name, .. } = &entry.item else { return None };
-            let (day, amount) =
-                (calendar.start(entry.day)..calendar.start(Day(entry.day.0 + 1)), Amount(entry.amount.0));
+            let day = calendar.start(entry.day)..calendar.start(Day(entry.day.0 + 1));
+            let amount = Amount(entry.amount.0);
             Some(BundleCredit {
                 account: account.clone(),
                 bundle: name.to_string(),
@@ -224,13 +230,16 @@ impl Quarter {
     }
 
     fn check(&self, account: &str) {
-        let (billing, mut balance) = (self.billing(account), 0);
+        let billing = self.billing(account);
+        let mut balance = 0;
         for (at, (month, _)) in MONTHS.into_iter().enumerate() {
-            let (period, months) = (month.parse().unwrap(), [month, MONTHS.get(at + 1).map_or("2026-07", |it| it.0)]);
+            let period = month.parse().unwrap();
+            let months = [month, MONTHS.get(at + 1).map_or("2026-07", |it| it.0)];
             let statement = billing.statement(period).unwrap();
             assert_eq!(money(&statement.opening_balance), balance, "{statement:?}");
             balance = money(&statement.closing_balance);
-            let (calls, credits) = (-money(&statement.calls), money(&statement.bundle_credits));
+            let calls = -money(&statement.calls);
+            let credits = money(&statement.bundle_credits);
             assert_eq!(self.reported(&billing, months, Kind::Spend, &[]), calls);
             for by in [&[][..], &[Dimension::EgressTrunk]] {
                 assert_eq!(self.reported(&billing, months, Kind::Profit, by), calls - credits, "{statement:?}");
@@ -286,7 +295,8 @@ fn check_bursting(row: &Cdr) {
 }
 
 async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
-    let (mut random, start) = (SeededRng(seed), (MARCH + 1) * DAY);
+    let mut random = SeededRng(seed);
+    let start = (MARCH + 1) * DAY;
     let mut provider = Provider::new(&mut random, MARCH * DAY, seed % 2 == 1);
     let switch = Switch::start(&provider.toml()).await;
     let mut quarter =
@@ -313,9 +323,9 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
         }
         for row in place(&mut quarter.switch.view, &mut random, quarter.now) {
             let row = CdrRow { call: CallId { shard: 7, epoch: 1, call: id }, ..row };
-            quarter.switch.sites[site].outbox.put_closed(&row).unwrap();
-            let stored = FinishedRow::read(&FinishedRow::bytes(&row, None).unwrap()).unwrap();
-            let row = crate::csv_file::CsvRowBuffers::default().cdr(&origin, &stored);
+            quarter.switch.sites[site].outbox.put_closed_row(&row).unwrap();
+            let stored = FinishedRow::decode(&FinishedRow::encode_unposted(&row, None).unwrap()).unwrap();
+            let row = crate::csv_row::CsvRowBuffers::default().build_cdr(&origin, &stored);
             seen.extend(features(&row, &provider));
             check_bursting(&row);
             resellers::check_both_levels_are_charged(quarter.switch.view.tables(), &row);

@@ -278,7 +278,8 @@ impl Business {
     }
 
     pub(super) fn call(&self, random: &mut SeededRng, at: u64) -> Call {
-        let (source, did) = (random.pick(&SOURCES), random.pick(&self.dids));
+        let source = random.pick(&SOURCES);
+        let did = random.pick(&self.dids);
         let calls_did = source.account == "alpha" || did.owner != source.account && random.below(5) == 0;
         let called = if calls_did { did.number } else { random.pick(&CALLED) };
         let longest = random.pick(&[2_000, 70_000, 600_000]);

@@ -1,7 +1,7 @@
 //! A provider whose products, rates, taxes, bundles and exchange rates keep changing, and its calls of every kind.
 
 use super::business::SeededRng;
-use crate::csv_file::time_text;
+use crate::csv_row::time_text;
 use call_record::CdrRow;
 use primitives::clock::Wall;
 use routing::View;
@@ -118,10 +118,12 @@ impl Provider {
     }
 
     fn set_terms(&mut self, random: &mut SeededRng, index: usize) {
-        let ((name, currency, zone, _), host) = (CUSTOMERS[index], index + 1);
+        let (name, currency, zone, _) = CUSTOMERS[index];
+        let host = index + 1;
         let [deck, inbound] = [(); 2].map(|()| random.pick(&["euros", "dollars"]));
-        let (of_trunk, tax, fee) =
-            (random.pick(&["", ", sell_deck = 'gold'"]), random.pick(&["7.7", "19"]), price(random));
+        let of_trunk = random.pick(&["", ", sell_deck = 'gold'"]);
+        let tax = random.pick(&["7.7", "19"]);
+        let fee = price(random);
         let bundle = random.pick(&[
             "",
             "{ name = 'uk', minutes = 5, prefixes = ['44'] }",
@@ -170,7 +172,8 @@ impl Provider {
 pub(super) fn place(view: &mut View, random: &mut SeededRng, now: u64) -> Vec<CdrRow> {
     let mut world = World::new(now, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 4]);
     std::mem::swap(&mut world.node.view, view);
-    (world.now.wall, world.node.restores) = (Wall(now), random.below(4) == 0);
+    world.now.wall = Wall(now);
+    world.node.restores = random.below(4) == 0;
     world.node.policy.bursting = random.pick(&[&[][..], &[], &["acme"], &["acme", "bolt"]]).to_vec();
     let caller = random.below(3) as usize;
     let callee = if caller == CARRIER { random.below(2) as usize } else { 1 - caller };

@@ -75,7 +75,8 @@ fn qualifiers(call: &Call, number: &str) -> [Vec<&'static str>; 3] {
     };
     // 1 January 1970 was a Thursday.
     let clock = |zone| ((local(zone, call.at) / DAY + 3) % 7, local(zone, call.at) % DAY / HOUR);
-    let ((weekday, hour), (weekday_in_america, _)) = (clock("Europe/Berlin"), clock("America/New_York"));
+    let (weekday, hour) = clock("Europe/Berlin");
+    let (weekday_in_america, _) = clock("America/New_York");
     let bands = [
         ("lunch", weekday < 5 && (12..14).contains(&hour)),
         ("weekend", weekday_in_america >= 5),
@@ -242,7 +243,10 @@ impl ExpectedLedger {
             let currency = payer.map_or(if account == "alpha" { "EUR" } else { "USD" }, |payer| payer.currency);
             let cost = divide(amount * exchange(quote.deck.currency, currency, call.at), EXCHANGE_RATE_UNIT, "up");
             self.pay(&payer.map_or(format!("vendor:{account}"), |_| account.to_owned()), -cost);
-            if let Some(payer) = payer.filter(|_| role != "called" && cost > 0) {
+            if let Some(payer) = payer
+                && role != "called"
+                && cost > 0
+            {
                 let number = if number.starts_with(quote.rate.prefix) { number } else { quote.rate.prefix };
                 let mut bundles = payer.bundles.iter();
                 if let Some(bundle) = bundles.find(|it| number.starts_with(it.prefix) && !number.starts_with(it.except))

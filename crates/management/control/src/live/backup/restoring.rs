@@ -156,7 +156,7 @@ impl BackupWorker {
 
     pub(in crate::live) fn restore_recordings(&self, backup: &Backup<'_>, day: &ManifestDay) -> io::Result<()> {
         self.jobs.progress(format!("restoring the recordings of {}", day.date()));
-        let store = self.control.parts.calls.recordings().ok_or(io::ErrorKind::NotFound)?;
+        let store = self.control.parts.calls.recording_storage().ok_or(io::ErrorKind::NotFound)?;
         backup.recordings(day, |objects| {
             let put = |object| {
                 let store = Arc::clone(store);

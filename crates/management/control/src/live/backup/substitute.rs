@@ -30,7 +30,7 @@ pub(super) fn service(control: &Arc<Control>) -> ServiceSpec {
     let mut substitute: Option<BackupScheduleTakeover> = None;
     ServiceSpec::repeating("backup", move || {
         let (cluster, now) = (&control.parts.cluster, supervise::now().mono);
-        let stores_data = cluster.replicated().member(cluster.me()).is_some_and(|me| !me.witness);
+        let stores_data = cluster.replicated_state().member(cluster.own_node_id()).is_some_and(|me| !me.witness);
         let plan = control.local.policy.orphaned_backup_plan().filter(|_| stores_data);
         if substitute.take_if(|it| plan.as_ref().is_none_or(|plan| plan.owner != it.owner)).is_some() {
             publish(&control, None);
@@ -64,7 +64,7 @@ impl BackupScheduleTakeover {
             publish(control, self.worker.as_ref());
         }
         let Some(worker) = &mut self.worker else { return };
-        let is_chosen = control.local.policy.backup_substitute() == Some(control.parts.cluster.me());
+        let is_chosen = control.local.policy.backup_substitute() == Some(control.parts.cluster.own_node_id());
         if is_chosen && now.mono.since(self.since) >= BACKUP_SCHEDULE_TAKEOVER_DELAY && plan.is_due(now.wall) {
             worker.schedule();
         }

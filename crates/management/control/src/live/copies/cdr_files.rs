@@ -76,7 +76,7 @@ impl CdrFilesDataSet {
                 let opening = Arc::clone(local);
                 let name = blocking(move || opening.mirrors.own_series(&opening.name)).await?;
                 local.change_inventory(|inventory| inventory.series.clone_from(&name));
-                none.insert(CdrFileSeries { name, folder: local.parts.cdr.folder(), ..CdrFileSeries::default() })
+                none.insert(CdrFileSeries { name, folder: local.parts.cdr.csv_directory(), ..CdrFileSeries::default() })
             }
         };
         own.repair(round, audit).await?;
@@ -108,7 +108,7 @@ impl CdrFilesDataSet {
 
     async fn repair_mirrors(&mut self, round: &ReplicaRepairRound, audit: &mut ReplicaAudit) -> io::Result<()> {
         let (local, reading) = (&round.control.local, Arc::clone(&round.control.local));
-        let summaries = blocking(move || reading.mirrors.summaries()).await?;
+        let summaries = blocking(move || reading.mirrors.list_summaries()).await?;
         let newest = summaries.iter().map(|(name, summary)| (name.clone(), summary.newest.clone())).collect();
         local.change_inventory(|inventory| inventory.mirrors = newest);
         let mut former = std::mem::take(&mut self.inherited);
@@ -122,8 +122,11 @@ impl CdrFilesDataSet {
             if first_kept(&round.control, &name).is_some_and(|first| summary.newest < first) {
                 continue;
             }
-            let new =
-                CdrFileSeries { name: name.clone(), folder: local.mirrors.folder(&name)?, ..CdrFileSeries::default() };
+            let new = CdrFileSeries {
+                name: name.clone(),
+                folder: local.mirrors.mirror_directory(&name)?,
+                ..CdrFileSeries::default()
+            };
             let mut series = former.remove(&name).unwrap_or(new);
             series.listed.take_if(|_| summary.newest > *series.waiting.back().unwrap_or(&series.copied));
             series.repair(round, audit).await?;
@@ -157,13 +160,13 @@ impl ReplicatedDataSet for CdrFilesDataSet {
 
     async fn repair(&mut self, round: &ReplicaRepairRound) -> io::Result<Option<ReplicaAudit>> {
         let (log, mut audit) = (&round.control.parts.cdr, round.audit());
-        if round.is_drained && log.pending() > 0 {
+        if round.is_drained && log.unexported_row_count() > 0 {
             log.export_now();
             audit.is_final = false;
         }
         self.repair_own(round, &mut audit).await?;
         let mirrors = Arc::clone(&round.control.local.mirrors);
-        for (folder, series) in blocking(move || mirrors.rebuilt()).await? {
+        for (folder, series) in blocking(move || mirrors.list_rebuilt_series()).await? {
             let left = add_rebuilt(round, &folder, series).await.unwrap_or_else(|error| {
                 warn(&mut self.warned, Self::KIND, &error);
                 1
@@ -182,17 +185,17 @@ impl ReplicatedDataSet for CdrFilesDataSet {
     }
 
     async fn flush(&mut self, control: &Control) -> bool {
-        let (cluster, members) = (&control.parts.cluster, control.parts.cluster.replicated());
+        let (cluster, members) = (&control.parts.cluster, control.parts.cluster.replicated_state());
         let has_peer =
-            members.members().values().any(|it| it.id != cluster.me() && it.carries() && cluster.is_up(it.id));
-        if has_peer && control.parts.calls.carried() > 0 {
+            members.members().values().any(|it| it.id != cluster.own_node_id() && it.carries() && cluster.is_up(it.id));
+        if has_peer && control.parts.calls.active_call_count() > 0 {
             // The file with the calls that the node now hangs up is copied only after its next start. The other nodes
             // must have read that before it stops, so that they refuse its removal.
             control.local.change_inventory(|own| own.audits.entry(Self::KIND.to_owned()).or_default().add(1, None));
             sleep(INVENTORY_POLL_INTERVAL + INVENTORY_POLL_INTERVAL / 8).await;
             return false;
         }
-        if control.parts.cdr.pending() > 0 {
+        if control.parts.cdr.unexported_row_count() > 0 {
             control.parts.cdr.export_now();
             let _ = timeout(REPLICA_REPAIR_INTERVAL, self.receive()).await;
         }
@@ -203,7 +206,7 @@ impl ReplicatedDataSet for CdrFilesDataSet {
 impl CdrFileSeries {
     async fn list(&mut self) -> io::Result<()> {
         let (folder, copied) = (self.folder.clone(), self.copied.clone());
-        let listing = blocking(move || mirror::select(&folder, |id| id > copied.as_str())).await?;
+        let listing = blocking(move || mirror::select_file_ids(&folder, |id| id > copied.as_str())).await?;
         (self.listed, self.files, self.offset) = (Some(Instant::now()), listing.files, 0);
         (self.oldest, self.waiting) = (Some(listing.oldest), listing.selected.into());
         Ok(())
@@ -248,7 +251,7 @@ impl CdrFileSeries {
         let offset = if self.target == Some(node) { self.offset } else { 0 };
         let (folder, ids) =
             (self.folder.clone(), self.waiting.iter().take(MAX_FILES_PER_MIRROR_UPDATE).cloned().collect());
-        let pieces = match blocking(move || mirror::read(&folder, ids, offset)).await {
+        let pieces = match blocking(move || mirror::read_chunks(&folder, ids, offset)).await {
             // A collector was faster.
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.list().await.map(|()| Vec::new())?,
             pieces => pieces?,
@@ -270,7 +273,7 @@ impl CdrFileSeries {
 
 /// The ID before which the files of a mirror have expired. While the writer is a member, its collector decides instead.
 fn first_kept(control: &Control, series: &str) -> Option<String> {
-    let (local, cluster) = (&control.local, control.parts.cluster.replicated());
+    let (local, cluster) = (&control.local, control.parts.cluster.replicated_state());
     let expiry = local.policy.cutoffs().history;
     let is_orphan = local.inventories.lock().writer(&cluster, series).is_none();
     (is_orphan && expiry.is_agreed && local.history.is_on()).then(|| mirror::id_at(expiry.rows))
@@ -278,11 +281,13 @@ fn first_kept(control: &Control, series: &str) -> Option<String> {
 
 async fn expire_mirrors(control: &Control) -> io::Result<()> {
     let mirrors = Arc::clone(&control.local.mirrors);
-    for series in blocking(move || mirrors.summaries()).await?.into_keys() {
+    for series in blocking(move || mirrors.list_summaries()).await?.into_keys() {
         if let keep_from @ Some(_) = first_kept(control, &series) {
             let mirrors = Arc::clone(&control.local.mirrors);
-            blocking(move || mirrors.apply(&CsvMirrorUpdate { series, keep_from, ..CsvMirrorUpdate::default() }))
-                .await?;
+            blocking(move || {
+                mirrors.apply_update(&CsvMirrorUpdate { series, keep_from, ..CsvMirrorUpdate::default() })
+            })
+            .await?;
         }
     }
     Ok(())
@@ -291,7 +296,8 @@ async fn expire_mirrors(control: &Control) -> io::Result<()> {
 /// Appends rebuilt files to the longest mirror of their series, and returns how many are left. Every member must
 /// answer, because a shorter mirror with these files would hide those that it lacks.
 async fn add_rebuilt(round: &ReplicaRepairRound, folder: &Path, series: String) -> io::Result<u64> {
-    let (probe, me) = (CsvMirrorUpdate { series, ..CsvMirrorUpdate::default() }, round.control.parts.cluster.me());
+    let (probe, me) =
+        (CsvMirrorUpdate { series, ..CsvMirrorUpdate::default() }, round.control.parts.cluster.own_node_id());
     let (mut newest, mut holder) = (String::new(), me);
     for member in round.cluster.members().values().filter(|member| !member.witness) {
         if member.id != me && !round.control.parts.cluster.is_up(member.id) {
@@ -310,7 +316,7 @@ async fn add_rebuilt(round: &ReplicaRepairRound, folder: &Path, series: String) 
         let (folder, after) = (folder.to_owned(), newest.clone());
         let read = blocking(move || {
             let ids = mirror::trim_rebuilt(&folder, &after)?;
-            let pieces = mirror::read(&folder, Vec::from_iter(ids.first().cloned()), offset)?;
+            let pieces = mirror::read_chunks(&folder, Vec::from_iter(ids.first().cloned()), offset)?;
             io::Result::Ok((ids.len() as u64, pieces))
         });
         let (left, pieces) = read.await?;
@@ -323,9 +329,9 @@ async fn add_rebuilt(round: &ReplicaRepairRound, folder: &Path, series: String) 
 }
 
 async fn send(round: &ReplicaRepairRound, node: NodeId, update: CsvMirrorUpdate) -> io::Result<String> {
-    if node == round.control.parts.cluster.me() {
+    if node == round.control.parts.cluster.own_node_id() {
         let mirrors = Arc::clone(&round.control.local.mirrors);
-        return blocking(move || mirrors.apply(&update)).await;
+        return blocking(move || mirrors.apply_update(&update)).await;
     }
     let read = |answer| if let NodeReply::Mirror { newest } = answer { Some(newest) } else { None };
     round.ask(node, NodeQuery::Mirror(update), read).await

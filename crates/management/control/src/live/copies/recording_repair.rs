@@ -91,7 +91,7 @@ impl ReplicatedDataSet for RecordingsDataSet {
     }
 
     async fn repair(&mut self, round: &ReplicaRepairRound) -> io::Result<Option<ReplicaAudit>> {
-        let Some(store) = round.control.parts.calls.recordings() else { return Ok(None) };
+        let Some(store) = round.control.parts.calls.recording_storage() else { return Ok(None) };
         self.repair_store(round, store, round.control.local.policy.cutoffs().recordings).await
     }
 
@@ -290,7 +290,7 @@ async fn expire_recordings(control: &Control) {
         sleep(until_tick(REPLICA_REPAIR_INTERVAL)).await;
         let cutoff = control.local.policy.cutoffs().recordings;
         let is_due = cutoff > Wall(0) && cutoff.0.abs_diff(done.0) >= RECORDING_EXPIRY_INTERVAL_MS;
-        if let Some(store) = control.parts.calls.recordings().filter(|_| is_due) {
+        if let Some(store) = control.parts.calls.recording_storage().filter(|_| is_due) {
             store.expire(cutoff).await;
             done = cutoff;
         }

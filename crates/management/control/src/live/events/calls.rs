@@ -133,7 +133,7 @@ fn written(row: &Cdr) -> Event {
     let others: Vec<Value> = serde_json::from_str(row.get(Column::OtherCharges)).unwrap_or_default();
     let payers = others.iter().filter_map(|charge| charge["account"].as_str()).chain([row.get(Column::Payer)]);
     payers.fold(event, |event, payer| {
-        match export::row(&Filter { payer: Some(payer.to_owned()), ..Filter::default() }, columns.clone()) {
+        match export::export_row(&Filter { payer: Some(payer.to_owned()), ..Filter::default() }, columns.clone()) {
             Some(exported) => event.visible_to(payer, &json!(exported)),
             None => event,
         }

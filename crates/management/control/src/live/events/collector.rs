@@ -42,7 +42,7 @@ type EventCollectionError = Box<dyn std::error::Error + Send + Sync>;
 
 pub(super) fn service(control: &Arc<Control>) -> ServiceSpec {
     let (state, feed) = ((EventCollector::new(control), PanicSafeBatch::default()), Arc::clone(&control.parts.feed));
-    ServiceSpec::new("event_collector", state, run).with_queue(move || feed.queued() as u64)
+    ServiceSpec::new("event_collector", state, run).with_queue(move || feed.queued_count() as u64)
 }
 
 async fn run(mut state: ServiceStateGuard<(EventCollector, PanicSafeBatch<EventReport>)>) {
@@ -96,7 +96,7 @@ struct EventCollector {
 impl EventCollector {
     fn new(control: &Arc<Control>) -> Self {
         let (local, recordings) = (Arc::clone(&control.local), PendingRecordingEvents::new(Arc::clone(control)));
-        let (cdrs, first_row) = (local.parts.cdr.event_consumer(), local.parts.cdr.next_row());
+        let (cdrs, first_row) = (local.parts.cdr.event_consumer(), local.parts.cdr.next_row_number());
         let idle_revision = (!local.events.is_recording()).then(|| local.parts.tables.revision());
         Self {
             local,
@@ -113,9 +113,10 @@ impl EventCollector {
     /// Whether a collection would find anything that the last one has not, which was made for `demand`.
     fn has_news(&self, demand: SubscribedTypes) -> bool {
         let (parts, events) = (&self.local.parts, &self.local.events);
-        let has_rows = if demand.needs_cdrs() { self.cdrs.is_behind() } else { self.first_row != parts.cdr.next_row() };
+        let has_rows =
+            if demand.needs_cdrs() { self.cdrs.is_behind() } else { self.first_row != parts.cdr.next_row_number() };
         has_rows
-            || parts.feed.queued() > 0
+            || parts.feed.queued_count() > 0
             || !self.recordings.has_none_before(u64::MAX)
             || events.demand() != demand
             || self.idle_revision.unwrap_or_else(|| events.revision()) != parts.tables.revision()
@@ -123,7 +124,7 @@ impl EventCollector {
 
     /// Moves on without the disk, and so without another thread, if there is still no subscriber.
     fn stays_idle(&mut self) -> bool {
-        let (next_row, view) = (self.local.parts.cdr.next_row(), self.local.parts.tables.view());
+        let (next_row, view) = (self.local.parts.cdr.next_row_number(), self.local.parts.tables.view());
         let is_idle = view.tables().webhooks().is_empty() && !self.local.events.is_recording();
         if is_idle {
             (self.first_row, self.idle_revision) = (next_row, Some(view.revision));
@@ -134,17 +135,17 @@ impl EventCollector {
     fn collect(&mut self, reports: &mut PanicSafeBatch<EventReport>) -> Result<(), EventCollectionError> {
         let local = Arc::clone(&self.local);
         let (parts, events) = (&local.parts, &local.events);
-        let (next_row, view) = (parts.cdr.next_row(), parts.tables.view());
+        let (next_row, view) = (parts.cdr.next_row_number(), parts.tables.view());
         // Tables that are being fetched again lack webhooks that still exist.
         if parts.tables.is_whole() {
             events.configure(view.tables().webhooks().values().filter(|row| row.push.is_empty()).cloned().collect())?;
         }
         if events.demand().needs_cdrs() {
-            self.cdrs.open(self.first_row)?;
+            self.cdrs.open_at(self.first_row)?;
         } else {
             (self.first_row, self.uncommitted, self.unannounced) = (next_row, None, None);
             self.recordings.forget_located();
-            self.cdrs.close()?;
+            self.cdrs.delete_cursor()?;
         }
         if !events.is_recording() {
             self.idle_revision = Some(view.revision);
@@ -156,7 +157,7 @@ impl EventCollector {
         events.publish(&self.unpublished)?;
         self.unpublished.clear();
         // CDRs are read first and published last, so that they follow their calls' reports.
-        let rows = self.cdrs.read(MAX_CDRS_PER_EVENT_BATCH)?;
+        let rows = self.cdrs.read_rows(MAX_CDRS_PER_EVENT_BATCH)?;
         let written: Vec<Event> = rows.iter().flat_map(|row| self.implied(row, CallStage::Written)).collect();
         let mut bindings = 0;
         let convert = |report: EventReport| {
@@ -164,20 +165,21 @@ impl EventCollector {
             let found = self.reported(report);
             self.unpublished.extend(found);
         };
-        reports.process(|| parts.feed.take(), convert);
+        reports.process(|| parts.feed.take_reports(), convert);
         self.unpublished.extend(written.into_iter().chain(self.recordings.located()));
         let published = events.publish(&self.unpublished);
         self.unpublished = Vec::new();
         published.inspect_err(|_| metrics::counter!("tandem_events_lost_total").increment(bindings))?;
         self.recordings.forget_located();
         rows.iter().for_each(|row| self.recordings.add(row));
-        self.unannounced = self.unannounced.or(self.cdrs.advance().map(|position| (position, self.recordings.next)));
+        self.unannounced =
+            self.unannounced.or(self.cdrs.advance_past_read().map(|position| (position, self.recordings.next)));
         let announced = self.unannounced.take_if(|(_, next)| self.recordings.has_none_before(*next));
         let advanced = announced.map(|(position, _)| (position, events.head()));
         // The older position stays, because under load the latest event is never replicated yet.
         self.uncommitted = self.uncommitted.or(advanced);
         if let Some((position, _)) = self.uncommitted.take_if(|(_, head)| events.is_replicated(*head)) {
-            self.cdrs.commit(position)?;
+            self.cdrs.commit_position(position)?;
         }
         Ok(self.revisions(view.revision)?)
     }
@@ -202,8 +204,8 @@ impl EventCollector {
             EventReport::Offered(_) | EventReport::Answered(_) if !self.local.events.demand().needs_live_calls() => {
                 Vec::new()
             }
-            EventReport::Offered(row) => self.implied(&self.cdrs.columns(*row), CallStage::Offered),
-            EventReport::Answered(row) => self.implied(&self.cdrs.columns(*row), CallStage::Answered),
+            EventReport::Offered(row) => self.implied(&self.cdrs.columns_of_unstored_row(*row), CallStage::Offered),
+            EventReport::Answered(row) => self.implied(&self.cdrs.columns_of_unstored_row(*row), CallStage::Answered),
             EventReport::Action(call, action, at) => vec![calls::of_action(&call.to_string(), &action, at)],
             EventReport::Binding { aor, change, at } => vec![self.binding(&aor, &change, at)],
         }

@@ -112,7 +112,7 @@ async fn deliver(locating: impl Future<Output = Option<Event>>, mut sender: ones
 
 /// Waits until a call's recording is stored and can be read.
 async fn locate(control: Arc<Control>, lookups: Arc<Semaphore>, call: String) -> Option<Event> {
-    while control.parts.calls.recordings().is_none_or(|store| store.is_writing(&call)) {
+    while control.parts.calls.recording_storage().is_none_or(|store| store.is_writing(&call)) {
         sleep(RECORDING_STORED_POLL_INTERVAL).await;
     }
     let timeline = loop {

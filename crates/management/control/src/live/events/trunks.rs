@@ -36,7 +36,7 @@ async fn changes(control: &Control) -> Vec<Event> {
     let is_down_here = |trunk: &TrunkStatus| {
         !trunk.gateways.is_empty() && trunk.gateways.iter().all(|(_, state)| matches!(state, GatewayState::Down))
     };
-    let standings = control.parts.trunks.standings(&control.parts.tables.view());
+    let standings = control.parts.trunks.list_statuses(&control.parts.tables.view());
     // A trunk is down only if it is down here too, so the other nodes rarely need to be queried.
     if !standings.iter().any(|trunk| is_down_here(trunk) || reported.contains(&*trunk.name)) {
         return Vec::new();

@@ -76,7 +76,7 @@ fn suspects(control: &Control) -> Vec<(Name, bool)> {
         (is_down || trunk.registered == Some(false)).then_some((trunk.name, is_down))
     };
     let view = control.parts.tables.view();
-    control.parts.trunks.standings_of(view.trunks().filter(is_monitored)).into_iter().filter_map(suspect).collect()
+    control.parts.trunks.statuses_of(view.trunks().filter(is_monitored)).into_iter().filter_map(suspect).collect()
 }
 
 /// Why a trunk is out of service. After a restart, its `recorded` outage lasts until the trunk is known to work.

@@ -177,7 +177,7 @@ async fn verify(
         return Some(VoicemailReply::Locked);
     }
     // No two running tasks of a node have the same ID.
-    let id = format!("{} {} {}", control.parts.cluster.me(), tokio::task::id(), now.0);
+    let id = format!("{} {} {}", control.parts.cluster.own_node_id(), tokio::task::id(), now.0);
     tables.change_mailbox(user, mailbox.since, Operation::Guess(id.clone(), now)).await.ok()?;
     if !tables.mailbox(user)?.has_counted(&id) {
         return Some(VoicemailReply::Locked);

@@ -55,13 +55,17 @@ impl StoragePolicy {
     /// The remembered plan, if its owner is down or was removed.
     pub(crate) fn orphaned_backup_plan(&self) -> Option<BackupPlan> {
         let (cluster, plan) = (&self.parts.cluster, self.backups.lock().remembered.clone()?);
-        cluster.replicated().member(plan.owner).is_none_or(|owner| owner.liveness == Liveness::Fenced).then_some(plan)
+        cluster
+            .replicated_state()
+            .member(plan.owner)
+            .is_none_or(|owner| owner.liveness == Liveness::Fenced)
+            .then_some(plan)
     }
 
     /// The node that follows the schedule of an orphaned plan. Two would do no harm, because each has its own series.
     pub(crate) fn backup_substitute(&self) -> Option<NodeId> {
         let cluster = &self.parts.cluster;
-        let me = self.backups.lock().can_continue.then_some(cluster.me());
+        let me = self.backups.lock().can_continue.then_some(cluster.own_node_id());
         let reports = self.reports.lock();
         let others = reports.iter().filter(|(node, it)| it.can_continue_backups && !cluster.is_dead(**node));
         others.map(|(node, _)| *node).chain(me).min()
@@ -72,7 +76,7 @@ impl StoragePolicy {
         let own = self.backups.lock().is_own_overdue();
         own.or_else(|| {
             let plan = self.orphaned_backup_plan().filter(|plan| plan.every_hours > 0)?;
-            let is_removed = self.parts.cluster.replicated().member(plan.owner).is_none();
+            let is_removed = self.parts.cluster.replicated_state().member(plan.owner).is_none();
             Some(supervise::now().wall.0 > plan.deadline_ms || is_removed && self.backup_substitute().is_none())
         })
     }

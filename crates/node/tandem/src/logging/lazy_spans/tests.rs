@@ -67,12 +67,12 @@ fn lazy_span_gives_the_same_log_line_as_an_entered_span() {
     let id = CallId { shard: 1023, epoch: 1, call: 42 };
     let line = |number: u32| tracing::warn!(number, "no media");
     {
-        let _turn = CurrentCallGuard::of(id);
+        let _turn = CurrentCallGuard::enter_call(id);
         tracing::debug!("nobody wants this");
         assert_eq!(spans.count(), [0, 0, 0], "a turn without a line has none");
         line(7);
         {
-            let _other = CurrentCallGuard::of(CallId { call: 43, ..id });
+            let _other = CurrentCallGuard::enter_call(CallId { call: 43, ..id });
             line(8);
         }
         tracing::info_span!("moving", to = 3).in_scope(|| line(9));

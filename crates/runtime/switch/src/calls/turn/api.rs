@@ -8,13 +8,13 @@ use primitives::clock::Now;
 impl CallTurn<'_> {
     /// Handles the request unless another node may have the call, which would handle it too.
     pub(super) fn on_api(&mut self, now: Now, CallApiRequest { input, reply }: CallApiRequest) {
-        if self.permission(now) != Permission::Free {
-            return self.settle(now);
+        if self.send_permission(now) != Permission::Free {
+            return self.execute_pending_effects(now);
         }
         let refusal = self.call.action_refusal();
-        self.input(now, input);
+        self.feed_input(now, input);
         // The reply follows the checkpoint, whose confirmation the requester waits for.
-        self.settle(now);
+        self.execute_pending_effects(now);
         let _ = reply.send(reply_of(self.call, refusal));
     }
 }

@@ -29,27 +29,27 @@ impl CallTurn<'_> {
     /// it.
     pub(in crate::calls) fn take_over(&mut self, now: Now, alive: Instant) {
         let silent = now.mono.since(alive);
-        self.carried(true);
-        self.here.contexts.with(|cx| self.call.take_over(cx, now, silent));
-        self.here.takeover.start_audio_watch();
-        self.settle(now);
+        self.count_move_in_trunk_metrics(true);
+        self.calls.contexts.with_context(|cx| self.call.take_over(cx, now, silent));
+        self.calls.takeover.start_audio_watch();
+        self.execute_pending_effects(now);
     }
 
-    /// Updates the trunk metrics after the call has moved to this node (`here`) or away from it.
-    pub(super) fn carried(&mut self, here: bool) {
+    /// Updates the trunk metrics after the call has moved to this node (`calls`) or away from it.
+    pub(super) fn count_move_in_trunk_metrics(&mut self, calls: bool) {
         let call = &mut *self.call;
         // Still count events that already happened, although this node must not execute the other effects.
-        let ended = std::iter::from_fn(|| if here { None } else { call.poll_effect() });
+        let ended = std::iter::from_fn(|| if calls { None } else { call.poll_effect() });
         ended
             .filter_map(|effect| if let Effect::Event(event) = effect { Some(event) } else { None })
-            .for_each(|event| self.here.effects.trunks.count(&event));
-        call.carried(here).iter().for_each(|event| self.here.effects.trunks.count(event));
+            .for_each(|event| self.calls.effects.trunks.count_call_event(&event));
+        call.metric_events_for_move(calls).iter().for_each(|event| self.calls.effects.trunks.count_call_event(event));
     }
 
     /// Applies an input to the call's ownership, and executes the action. Returns that action.
     #[allow(clippy::wildcard_enum_match_arm, reason = "the other actions belong to calls that do not run here")]
     pub(super) fn apply_ownership(&mut self, now: Now, input: Input) -> Option<Action> {
-        let CallStanding { mut state, lease } = CallStanding::of(self.here, self.slot, now.mono);
+        let CallStanding { mut state, lease } = CallStanding::of_slot(self.calls, self.slot, now.mono);
         let was_handed_over = state == State::HandedOver;
         let action = state.handle(input, lease);
         if action.is_some() {
@@ -57,12 +57,12 @@ impl CallTurn<'_> {
         }
         self.slot.set_ownership(state);
         match action {
-            Some(Action::EndCall) => self.input(now, ::call::Input::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE }),
-            Some(Action::Resume) => self.resume(now, was_handed_over),
-            Some(Action::Cede) => self.cede(now),
-            Some(Action::GiveBack) => self.give_back(),
+            Some(Action::EndCall) => self.feed_input(now, ::call::Input::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE }),
+            Some(Action::Resume) => self.resume_call(now, was_handed_over),
+            Some(Action::Cede) => self.cede_call(now),
+            Some(Action::GiveBack) => self.give_call_back(),
             Some(Action::WatchHandover) => self.watch_handover(now),
-            Some(Action::Leave) => self.leave(now),
+            Some(Action::Leave) => self.finish_handover(now),
             _ => {}
         }
         action
@@ -70,23 +70,23 @@ impl CallTurn<'_> {
 
     /// Applies what has happened since the call's last input, and returns what the call may do now.
     pub(super) fn follow_cluster(&mut self, now: Now) -> Permission {
-        let standing = CallStanding::of(self.here, self.slot, now.mono);
+        let standing = CallStanding::of_slot(self.calls, self.slot, now.mono);
         if standing.state == State::Owner {
             return standing.permission();
         }
         self.slot.set_ownership(standing.state);
-        if self.here.cluster.is_alone() {
+        if self.calls.cluster.is_isolated() {
             self.apply_ownership(now, Input::Isolated);
         }
-        if now.mono >= self.memory.carries_until {
+        if now.mono >= self.data.carries_until {
             self.apply_ownership(now, Input::OverlapOver);
         }
-        self.permission(now)
+        self.send_permission(now)
     }
 
     /// Applies what the parties have shown about the ownership of a call that is restricted or mute.
-    pub(super) fn report_parties(&mut self, now: Now) {
-        if self.over {
+    pub(super) fn apply_party_evidence_to_ownership(&mut self, now: Now) {
+        if self.is_over {
             return;
         }
         if self.call.is_ended_by_party() {
@@ -103,16 +103,16 @@ impl CallTurn<'_> {
             return;
         }
         self.apply_ownership(now, Input::Committed);
-        for row in self.memory.tentative.take().into_iter().flat_map(|tentative| tentative.rows) {
-            if let Some(effect) = self.store_before(now, Effect::Record(row)) {
-                self.perform(now, effect);
+        for row in self.data.tentative.take().into_iter().flat_map(|tentative| tentative.rows) {
+            if let Some(effect) = self.store_before_effect(now, Effect::Record(row)) {
+                self.perform_effect(now, effect);
             }
         }
     }
 
     pub(super) fn on_ownership_message(&mut self, now: Now, message: OwnershipMessage) {
         match message {
-            OwnershipMessage::Location { incarnation, .. } if incarnation != self.here.cluster.incarnation() => {}
+            OwnershipMessage::Location { incarnation, .. } if incarnation != self.calls.cluster.incarnation() => {}
             OwnershipMessage::Location { input: Input::TakenElsewhere, .. } if self.call.carries_audio() => {
                 self.apply_ownership(now, Input::TakenWhileAudible);
             }
@@ -124,14 +124,14 @@ impl CallTurn<'_> {
     }
 
     fn on_drain(&mut self, now: Now, mut input: Input, reply: RpcReplyPort<Option<Bytes>>) {
-        let cluster = &self.here.cluster;
-        if cluster.reach.must_keep(self.call, &self.here.contexts.locals) {
+        let cluster = &self.calls.cluster;
+        if cluster.reachability.must_keep_call(self.call, &self.calls.contexts.locals) {
             input = Input::PartyMissing;
         }
         // Without an uplink, pending transactions cannot finish here, so the call moves as after a crash.
         let is_stranded = cluster.has_lost_uplink() && self.call.snapshot(now).is_some();
-        let has_no_effect = self.slot.held_until().is_none() && self.memory.stash.is_none();
-        let is_idle = has_no_effect && (self.call.is_quiet() || is_stranded);
+        let has_no_effect = self.slot.held_until().is_none() && self.data.held_effect.is_none();
+        let is_idle = has_no_effect && (self.call.is_ready_to_move() || is_stranded);
         let may_apply = is_idle || input == Input::PartyMissing;
         if !may_apply || self.apply_ownership(now, input) != Some(Action::HandOver) {
             // The drain may have ended.
@@ -140,48 +140,48 @@ impl CallTurn<'_> {
         }
         // The new owner does this too, unless it runs a release before protocol 8.
         let mut leaving = self.call.clone();
-        leaving.leave_node(self.here.cluster.me(), true);
+        leaving.prepare_to_leave_node(self.calls.cluster.own_node_id(), true);
         if reply.send(Some(Bytes::from(leaving.checkpoint(now)))).is_err() {
             self.apply_ownership(now, Input::OfferRefused);
         }
     }
 
-    fn resume(&mut self, now: Now, was_handed_over: bool) {
-        let incarnation = self.here.cluster.incarnation();
-        self.slot.replica(|replica| replica.resume(incarnation));
-        self.here.contexts.with(|cx| self.call.resume_after_takeover(cx, now, was_handed_over));
+    fn resume_call(&mut self, now: Now, was_handed_over: bool) {
+        let incarnation = self.calls.cluster.incarnation();
+        self.slot.with_replica_tracker(|replica| replica.assign_to_incarnation(incarnation));
+        self.calls.contexts.with_context(|cx| self.call.resume_after_takeover(cx, now, was_handed_over));
         metrics::counter!("tandem_calls_resumed_total").increment(1);
-        self.checkpoint(now, CheckpointKind::SessionChanged);
+        self.write_checkpoint(now, CheckpointKind::SessionChanged);
     }
 
     fn watch_handover(&mut self, now: Now) {
-        self.memory.carries_until = now.mono + HANDOVER_MEDIA_OVERLAP;
-        self.here.replication.release(self.here, self.id, &**self.slot);
-        self.here.takeover.start_reclaim();
-        if !self.call.can_go_back() {
+        self.data.carries_until = now.mono + HANDOVER_MEDIA_OVERLAP;
+        self.calls.replication.release_replicas(self.calls, self.id, &**self.slot);
+        self.calls.takeover.start_reclaim();
+        if !self.call.can_be_given_back() {
             self.stop_media_services();
         }
         // A party may have ended the call here during the move.
         self.announce_hangup();
     }
 
-    fn leave(&mut self, now: Now) {
-        self.memory.carries_until = self.memory.carries_until.max(now.mono + HANDOVER_FINAL_MEDIA_OVERLAP);
+    fn finish_handover(&mut self, now: Now) {
+        self.data.carries_until = self.data.carries_until.max(now.mono + HANDOVER_FINAL_MEDIA_OVERLAP);
         self.stop_media_services();
         if self.call.is_answered() {
-            check_stored(self.here.effects.records.discard(self.id));
+            check_stored(self.calls.effects.records.discard_open_rows(self.id));
         } else {
-            self.here.effects.records.abandon(self.id);
+            self.calls.effects.records.abandon_call(self.id);
         }
-        let owner = self.here.cluster.replicated().shard(self.id.shard).owner;
-        self.here.effects.traces.went(&mut self.memory.trace, now, owner);
+        let owner = self.calls.cluster.replicated_state().shard(self.id.shard).owner;
+        self.calls.effects.traces.went(&mut self.data.trace, now, owner);
     }
 
     /// A recorder must not get this node's streams besides those of the new owner. Nor must a participant hear itself
     /// through its former place in a room.
     fn stop_media_services(&self) {
-        let Some(session) = self.slot.media() else { return };
-        let relay = &self.here.effects.media.relay;
+        let Some(session) = self.slot.relay_session() else { return };
+        let relay = &self.calls.effects.media.relay;
         relay.close_forks(session);
         if self.call.is_in_room() {
             relay.command_engine(session, relay::MediaEngineCommand::Configure(None));
@@ -189,47 +189,47 @@ impl CallTurn<'_> {
     }
 
     /// Leaves the call and its CDR to its former node, and goes back to waiting for that node.
-    fn give_back(&mut self) {
-        self.over = true;
-        self.carried(false);
-        if let Some(tentative) = self.memory.tentative.take() {
-            self.here.takeover.give_back(tentative.origin, self.slot);
+    fn give_call_back(&mut self) {
+        self.is_over = true;
+        self.count_move_in_trunk_metrics(false);
+        if let Some(tentative) = self.data.tentative.take() {
+            self.calls.takeover.postpone_given_back_call(tentative.origin, self.slot);
         }
     }
 
     /// Drops the call without signalling its parties, because another node has or may have it.
-    pub(super) fn abandon(&mut self) {
-        self.over = true;
-        self.carried(false);
+    pub(super) fn abandon_call(&mut self) {
+        self.is_over = true;
+        self.count_move_in_trunk_metrics(false);
         // The caller may have had no response, and still retransmit to this node.
-        if let Some(invite) = self.call.invite() {
-            self.here.takeover.invites.insert(invite);
+        if let Some(invite) = self.call.pending_caller_invite() {
+            self.calls.takeover.invites.insert(invite);
         }
         // Remove the call first, because the CDR of a call in the directory counts as live.
-        self.here.directory.remove(self.id);
-        self.here.effects.records.abandon(self.id);
+        self.calls.directory.remove(self.id);
+        self.calls.effects.records.abandon_call(self.id);
         metrics::counter!("tandem_calls_abandoned_total").increment(1);
         self.announce_hangup();
     }
 
     /// Drops a call that another node took over while this node was fenced (excluded from the cluster). The BYEs and
     /// other messages that would end the call are stored, to be sent to any party that the other node does not reach.
-    fn cede(&mut self, now: Now) {
-        self.here.contexts.with(|cx| self.call.stop_billing(cx, now));
-        let mut unsent = Vec::from_iter(self.memory.stash.take().map(|effect| *effect));
+    fn cede_call(&mut self, now: Now) {
+        self.calls.contexts.with_context(|cx| self.call.stop_billing(cx, now));
+        let mut unsent = Vec::from_iter(self.data.held_effect.take().map(|effect| *effect));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
-        self.keep_rows(&unsent);
+        self.store_rows_as_observations(&unsent);
         for effect in &unsent {
             if let Effect::Event(event) = effect {
-                self.here.effects.trunks.count(event);
+                self.calls.effects.trunks.count_call_event(event);
             }
         }
         self.relay_until_parties_have_moved();
-        self.abandon();
-        self.here.contexts.with(|cx| self.call.give_up(cx, now));
+        self.abandon_call();
+        self.calls.contexts.with_context(|cx| self.call.end_after_losing_ownership(cx, now));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
-        let teardowns = unsent.into_iter().filter_map(StoredTeardown::of).collect();
-        self.here.takeover.store_teardowns(self.id, self.call.takeovers(), teardowns);
+        let teardowns = unsent.into_iter().filter_map(StoredTeardown::from_effect).collect();
+        self.calls.takeover.store_teardowns(self.id, self.call.takeover_count(), teardowns);
     }
 
     /// Lets the relay session outlive the call, because a slow party follows the new owner only seconds later.
@@ -238,8 +238,8 @@ impl CallTurn<'_> {
             return;
         }
         self.stop_media_services();
-        let Some(session) = self.slot.take_media() else { return };
-        let effects = Arc::clone(&self.here.effects);
+        let Some(session) = self.slot.take_relay_session() else { return };
+        let effects = Arc::clone(&self.calls.effects);
         supervise::spawn(async move {
             tokio::time::sleep(HANDOVER_MEDIA_OVERLAP).await;
             effects.media.relay.release(session);
@@ -251,21 +251,21 @@ impl CallTurn<'_> {
     /// node.
     pub(super) fn announce_hangup(&self) {
         if self.call.is_ended_by_party() {
-            self.here.takeover.announce_hangup(self.id, true);
+            self.calls.takeover.announce_hangup(self.id, true);
         }
     }
 
     /// Keeps a 487 that another node's takeover may have caused, and returns any other message. Passing it on would
     /// fail the call that the other node is connecting.
     pub(super) fn hold_cancellation(&mut self, now: Now, message: Message, flow: Flow) -> Option<Message> {
-        if !self.call.is_cancelled_elsewhere(&message) || self.permission(now) == Permission::Free {
+        if !self.call.is_cancelled_elsewhere(&message) || self.send_permission(now) == Permission::Free {
             return Some(message);
         }
-        if let Some(session) = self.slot.media() {
-            self.here.effects.media.relay.command_engine(session, relay::MediaEngineCommand::Configure(None));
+        if let Some(session) = self.slot.relay_session() {
+            self.calls.effects.media.relay.command_engine(session, relay::MediaEngineCommand::Configure(None));
         }
         let until = now.mono + CANCELLED_CALL_OWNER_TIMEOUT;
-        self.memory
+        self.data
             .held_cancellation
             .get_or_insert_with(|| Box::new(HeldCancellation { response: message, flow, until }));
         None
@@ -273,43 +273,43 @@ impl CallTurn<'_> {
 
     /// Suspends the timers of a call with such a 487 until it is known to be this node's. Returns whether it did.
     pub(super) fn awaits_owner(&mut self, now: Now, message: &CallMessage) -> bool {
-        let Some(held) = self.memory.held_cancellation.take_if(|_| matches!(message, CallMessage::Timer)) else {
+        let Some(held) = self.data.held_cancellation.take_if(|_| matches!(message, CallMessage::Timer)) else {
             return false;
         };
-        if self.permission(now) == Permission::Free || self.call.is_set_up() {
-            self.input(now, ::call::Input::Message { message: held.response, flow: held.flow });
+        if self.send_permission(now) == Permission::Free || self.call.is_set_up() {
+            self.feed_input(now, ::call::Input::Message { message: held.response, flow: held.flow });
             return false;
         }
         if now.mono >= held.until {
             self.apply_ownership(now, Input::OwnerUnknown);
         }
-        if !self.over {
-            self.memory.held_cancellation = Some(held);
-            self.arm(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
+        if !self.is_over {
+            self.data.held_cancellation = Some(held);
+            self.arm_timer(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
         }
         true
     }
 
     pub(super) fn note_stall(&mut self, now: Now) {
-        if let Some(began) = self.here.stall.recent_start(now.mono)
+        if let Some(began) = self.calls.stall.recent_start(now.mono)
             && self.is_live()
         {
-            self.here.contexts.with(|cx| self.call.note_stall(cx, now, began));
+            self.calls.contexts.with_context(|cx| self.call.note_stall(cx, now, began));
             self.store_row_revisions(now);
-            self.here.takeover.start_audio_watch();
+            self.calls.takeover.start_audio_watch();
         }
     }
 
     pub(super) fn watch_audio(&mut self, now: Now, quiet: [Option<Duration>; 2]) {
-        let permission = self.permission(now);
+        let permission = self.send_permission(now);
         let node = if permission == Permission::Free {
-            self.here.takeover.connectivity(now.mono)
+            self.calls.takeover.connectivity(now.mono)
         } else {
             NodeConnectivity::CutOff
         };
         // Right after a stall, the relay reads packets that have waited in its sockets.
-        if permission != Permission::Mute || self.here.stall.recent_start(now.mono).is_none() {
-            self.here.contexts.with(|cx| self.call.watch_audio(cx, now, quiet, node));
+        if permission != Permission::Mute || self.calls.stall.recent_start(now.mono).is_none() {
+            self.calls.contexts.with_context(|cx| self.call.watch_audio(cx, now, quiet, node));
             self.store_row_revisions(now);
         }
     }
@@ -319,7 +319,7 @@ impl CallTurn<'_> {
         while self.is_live()
             && let Some(revision) = self.call.poll_row_revision()
         {
-            self.perform(now, revision);
+            self.perform_effect(now, revision);
         }
     }
 

@@ -16,89 +16,95 @@ const TCP_RETRANSMISSION_TIME: Duration = Duration::from_millis(350);
 impl CallTurn<'_> {
     /// Whether no other node could take the call over.
     pub(super) fn is_standalone(&self) -> bool {
-        !self.here.replication.has_backup(self.id) && self.here.cluster.parts() == 1
+        !self.calls.replication.has_standby(self.id) && self.calls.cluster.quota_member_count() == 1
     }
 
     /// Stores what must outlive this process before `effect` is executed. Returns the effect if it is still to be.
     #[allow(clippy::wildcard_enum_match_arm, reason = "only two effects store the call's state")]
-    pub(super) fn store_before(&mut self, now: Now, effect: Effect) -> Option<Effect> {
-        if let Some(tentative) = &mut self.memory.tentative {
+    pub(super) fn store_before_effect(&mut self, now: Now, effect: Effect) -> Option<Effect> {
+        if let Some(tentative) = &mut self.data.tentative {
             match effect {
                 Effect::Record(row) => tentative.rows.push(row),
                 Effect::Checkpoint(_) => {}
-                _ => return self.hold_trying(now, effect),
+                _ => return self.hold_100_trying(now, effect),
             }
             return None;
         }
         if let Effect::Record(record @ CdrOperation::Open(row)) = &effect
             && self.store_teardown(now, Some(row))
         {
-            self.here.effects.account((self.slot, &mut self.memory.trace), now, record);
+            self.calls.effects.apply_cdr_operation((self.slot, &mut self.data.trace), now, record);
             return None;
         }
         if matches!(effect, Effect::Checkpoint(CheckpointKind::Inviting)) && self.call.has_queued_dial() {
             // If the checkpoint is lost, the INVITE leaves after a timeout, by when the disk has synced this copy.
-            self.memory.has_stored_dial = self.store_teardown(now, None);
-        } else if effect.dials() {
-            if !std::mem::take(&mut self.memory.has_stored_dial) {
+            self.data.has_stored_dial = self.store_teardown(now, None);
+        } else if effect.sends_initial_invite() {
+            if !std::mem::take(&mut self.data.has_stored_dial) {
                 self.store_teardown(now, None);
             }
         } else if matches!(effect, Effect::Checkpoint(CheckpointKind::SessionChanged)) {
             self.store_teardown(now, None);
         }
-        self.hold_trying(now, effect)
+        self.hold_100_trying(now, effect)
     }
 
     /// Stores what the next process needs to end the call, in one write with the call's `answered` CDR row or else a
     /// provisional one. Returns `false` if the call has ended.
     pub(super) fn store_teardown(&self, now: Now, answered: Option<&CdrRow>) -> bool {
-        let Some(teardown) = self.call.teardown(now) else { return false };
-        let unanswered = self.here.contexts.with(|cx| self.call.unanswered_row(cx, now));
-        check_stored(self.here.effects.records.put_teardown(self.id, teardown, answered.or(unanswered.as_ref())));
+        let Some(teardown) = self.call.serialise_teardown(now) else { return false };
+        let unanswered = self.calls.contexts.with_context(|cx| self.call.unanswered_row(cx, now));
+        check_stored(self.calls.effects.records.put_teardown(self.id, teardown, answered.or(unanswered.as_ref())));
         true
     }
 
     /// Stores a finished CDR row. The final row of a replicated call is not finalised until no standby can take the
     /// call over.
     pub(super) fn close_row(&mut self, now: Now, row: Box<CdrRow>) {
-        for attempt in self.call.chargeable_abandoned() {
-            self.memory.keeps_credit = true;
-            self.slot.reservations(|reservations| reservations.keep(attempt));
+        for attempt in self.call.chargeable_abandoned_attempts() {
+            self.data.keeps_credit = true;
+            self.slot.with_reservations(|reservations| reservations.keep_after_close(attempt));
         }
         if row.is_final
             && row.takeovers > 0
             && &*row.reason == ::call::record::CDR_REASON_ENDED_WHILE_DOWN
-            && (self.memory.has_unasked_owner || self.may_have_ended_elsewhere(&row))
+            && (self.data.has_unasked_owner || self.may_have_ended_elsewhere(&row))
         {
-            check_stored(self.here.effects.records.hold(&row));
-            self.here.effects.records.abandon(self.id);
-            return self.here.effects.account((self.slot, &mut self.memory.trace), now, &CdrOperation::Close(row));
+            check_stored(self.calls.effects.records.hold_row(&row));
+            self.calls.effects.records.abandon_call(self.id);
+            return self.calls.effects.apply_cdr_operation(
+                (self.slot, &mut self.data.trace),
+                now,
+                &CdrOperation::Close(row),
+            );
         }
-        let (replicated_in, record) = (self.slot.replicated_in().filter(|_| row.is_final), CdrOperation::Close(row));
-        let Some(incarnation) = replicated_in else { return drop(self.perform(now, Effect::Record(record))) };
-        self.here.effects.account((self.slot, &mut self.memory.trace), now, &record);
+        let replicated_in = if row.is_final { self.slot.replicated_in_incarnation() } else { None };
+        let record = CdrOperation::Close(row);
+        let Some(incarnation) = replicated_in else { return drop(self.perform_effect(now, Effect::Record(record))) };
+        self.calls.effects.apply_cdr_operation((self.slot, &mut self.data.trace), now, &record);
         if let CdrOperation::Close(row) = record {
-            self.here.replication.releases.close(self.here, incarnation, row);
+            self.calls.replication.pending_deletions.store_final_row(self.calls, incarnation, row);
         }
     }
 
     /// Whether a node that is down may have taken the call over before this one, and have written its final row.
     fn may_have_ended_elsewhere(&self, row: &CdrRow) -> bool {
-        let (cluster, replicated) = (&self.here.cluster, self.here.cluster.replicated());
+        let cluster = &self.calls.cluster;
+        let replicated = self.calls.cluster.replicated_state();
         let owners = replicated.shard(self.id.shard).past.iter().filter(|(epoch, _)| *epoch >= self.id.epoch);
-        let down = owners.map(|(_, node)| *node).filter(|node| *node != cluster.me() && !cluster.is_up(*node));
+        let down = owners.map(|(_, node)| *node).filter(|node| *node != cluster.own_node_id() && !cluster.is_up(*node));
         std::collections::BTreeSet::from_iter(down).len() > row.takeovers as usize
     }
 
     /// Stores the rows among the effects of a call that this node gives up, as its observations.
-    pub(super) fn keep_rows(&self, effects: &[Effect]) {
-        let records = &self.here.effects.records;
+    pub(super) fn store_rows_as_observations(&self, effects: &[Effect]) {
+        let records = &self.calls.effects.records;
         for effect in effects {
             if let Effect::Record(record) = effect {
                 check_stored(if let CdrOperation::Close(row) = record {
-                    records.hold(row)
+                    records.hold_row(row)
                 } else {
-                    records.put(record)
+                    records.store_cdr(record)
                 });
             }
         }
@@ -106,20 +112,20 @@ impl CallTurn<'_> {
 
     /// Stores a finished CDR row until it is known which node writes it. If a party has ended the call, the other nodes
     /// are notified at once, because this node may fail before that is decided.
-    pub(super) fn hold_row(&mut self, row: CdrRow) {
-        if let Err(error) = self.here.effects.records.hold(&row) {
+    pub(super) fn hold_row_until_owner_is_known(&mut self, row: CdrRow) {
+        if let Err(error) = self.calls.effects.records.hold_row(&row) {
             tracing::error!(%error, "call: failed to store the call's end time");
         }
         if row.is_final && self.call.is_ended_by_party() {
-            self.here.takeover.announce_hangup(self.id, false);
+            self.calls.takeover.announce_hangup(self.id, false);
         }
-        self.memory.held_rows.push(row);
+        self.data.held_rows.push(row);
     }
 
     /// Whether a standalone node must take a snapshot of the call at this checkpoint. It uses snapshots only to end a
     /// call after a panic. None is needed if the call is idle after this input, or if it is ringing and an earlier
     /// snapshot exists.
-    fn needs_state(&self, point: CheckpointKind) -> bool {
+    fn needs_snapshot(&self, point: CheckpointKind) -> bool {
         match point {
             CheckpointKind::Inviting | CheckpointKind::Answered => true,
             CheckpointKind::Provisional => !self.slot.is_restorable(),
@@ -128,49 +134,50 @@ impl CallTurn<'_> {
     }
 
     /// Checkpoints the call: stores its state for cleaning up after a panic, and sends that state to the standby node.
-    pub(super) fn checkpoint(&mut self, now: Now, point: CheckpointKind) {
-        if self.memory.tentative.is_some() {
+    pub(super) fn write_checkpoint(&mut self, now: Now, point: CheckpointKind) {
+        if self.data.tentative.is_some() {
             return;
         }
         // The 100 Trying waits for the first checkpoint, whatever its occasion.
-        let point = if self.memory.trying.is_some() { CheckpointKind::Inviting } else { point };
-        let replication = &self.here.replication;
-        let has_backup = replication.has_backup(self.id) && !self.is_in_doubt();
+        let point = if self.data.held_trying.is_some() { CheckpointKind::Inviting } else { point };
+        let replication = &self.calls.replication;
+        let has_backup = replication.has_standby(self.id) && !self.is_in_doubt();
         // So does the first 18x. A dialog that the standby lacks then proves that this node has outlived their link.
         let opens_dialog = has_backup
             && self.call.caller_has_dialog()
-            && !std::mem::replace(&mut self.memory.has_replicated_dialog, true);
-        let is_first_provisional = opens_dialog && point == CheckpointKind::Provisional && self.call.takeovers() == 0;
+            && !std::mem::replace(&mut self.data.has_replicated_dialog, true);
+        let is_first_provisional =
+            opens_dialog && point == CheckpointKind::Provisional && self.call.takeover_count() == 0;
         let point = if is_first_provisional { CheckpointKind::Inviting } else { point };
         let extra_wait = if is_first_provisional { TCP_RETRANSMISSION_TIME } else { Duration::ZERO };
         // In a cluster, a standby may be assigned later and is then sent this state as the latest.
-        let is_alone = !has_backup && self.here.cluster.parts() == 1;
-        if is_alone && !self.call.has_ended() && !self.needs_state(point) {
-            self.whole = (!point.is_passing()).then_some(now.mono);
-            return replication.note(&**self.slot, point, now);
+        let is_alone = !has_backup && self.calls.cluster.quota_member_count() == 1;
+        if is_alone && !self.call.has_ended() && !self.needs_snapshot(point) {
+            self.own_snapshot_since = (!point.is_soon_superseded()).then_some(now.mono);
+            return replication.note_unreplicated_change(&**self.slot, point, now);
         }
         let Some(state) = self.call.snapshot(now) else {
-            self.whole = None;
-            self.slot.set_crash(CallPanicRecoveryState::Nothing);
-            return replication.release(self.here, self.id, &**self.slot);
+            self.own_snapshot_since = None;
+            self.slot.set_panic_recovery_state(CallPanicRecoveryState::Nothing);
+            return replication.release_replicas(self.calls, self.id, &**self.slot);
         };
         if !has_backup {
-            self.whole = (!point.is_passing()).then_some(now.mono);
-            self.slot.set_crash(CallPanicRecoveryState::Snapshot(Box::new(state), now.mono));
-            return replication.note(&**self.slot, point, now);
+            self.own_snapshot_since = (!point.is_soon_superseded()).then_some(now.mono);
+            self.slot.set_panic_recovery_state(CallPanicRecoveryState::Snapshot(Box::new(state), now.mono));
+            return replication.note_unreplicated_change(&**self.slot, point, now);
         }
-        self.whole = None;
+        self.own_snapshot_since = None;
         // An ACK is replicated without its state. Any other state is sent before it is replaced, so serialise it now
         // while it is in the CPU cache.
         let bytes = if self.actor.is_some() && point == CheckpointKind::Acknowledged {
-            self.slot.set_crash(CallPanicRecoveryState::Snapshot(Box::new(state), now.mono));
+            self.slot.set_panic_recovery_state(CallPanicRecoveryState::Snapshot(Box::new(state), now.mono));
             None
         } else {
             let bytes = Bytes::from(state.encode());
-            self.slot.set_crash(CallPanicRecoveryState::Checkpoint(bytes.clone(), now.mono));
+            self.slot.set_panic_recovery_state(CallPanicRecoveryState::Checkpoint(bytes.clone(), now.mono));
             Some(bytes)
         };
         let waiter = self.actor.map(|_| self.slot.clone() as crate::replication::host::SharedCall);
-        replication.write(self.here, self.id, (&**self.slot, waiter), (bytes, point), extra_wait, now);
+        replication.replicate_checkpoint(self.calls, self.id, (&**self.slot, waiter), (bytes, point), extra_wait, now);
     }
 }

@@ -14,16 +14,20 @@ pub(super) struct AuthEventBatch(pub(super) Vec<ClusterAuthEvent>);
 impl WireFormat for AuthEventBatch {
     type Protobuf = proto::AuthEvents;
 
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
+
     fn into_protobuf(self) -> Self::Protobuf {
-        proto::AuthEvents { events: self.0.into_iter().map(write).collect() }
+        proto::AuthEvents { events: self.0.into_iter().map(event_to_wire).collect() }
     }
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
-        Some(Self(message.events.into_iter().filter_map(read).collect()))
+        Some(Self(message.events.into_iter().filter_map(event_from_wire).collect()))
     }
 }
 
-fn write(event: ClusterAuthEvent) -> AuthEvent {
+fn event_to_wire(event: ClusterAuthEvent) -> AuthEvent {
     let content = match event {
         ClusterAuthEvent::Failed { source, user } => {
             Content::Failed(AuthFailure { source: source.to_string(), user: user.map(String::from) })
@@ -48,7 +52,7 @@ fn write(event: ClusterAuthEvent) -> AuthEvent {
     AuthEvent { content: Some(content) }
 }
 
-fn read(event: AuthEvent) -> Option<ClusterAuthEvent> {
+fn event_from_wire(event: AuthEvent) -> Option<ClusterAuthEvent> {
     Some(match event.content? {
         Content::Failed(AuthFailure { source, user }) => {
             ClusterAuthEvent::Failed { source: source.parse().ok()?, user: user.map(Box::from) }

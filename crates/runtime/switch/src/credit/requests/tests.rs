@@ -46,8 +46,8 @@ impl Fixture {
     }
 
     fn acme(&self) -> Arc<Wallet> {
-        let row = self.credit.held("acme").expect("it is held to its money");
-        self.credit.wallet("acme", &row).expect("the node keeps some")
+        let row = self.credit.credit_controlled_account("acme").expect("it is held to its money");
+        self.credit.find_wallet("acme", &row).expect("the node keeps some")
     }
 }
 
@@ -55,36 +55,41 @@ impl Fixture {
 struct TestWaiter(Arc<Mutex<Option<bool>>>);
 
 impl CreditWaiter for TestWaiter {
-    fn granted(self: Box<Self>, _: Reservation) -> Option<Reservation> {
+    fn on_granted(self: Box<Self>, _: Reservation) -> Option<Reservation> {
         *self.0.lock() = Some(true);
         None
     }
 
-    fn refused(self: Box<Self>, _: CreditRefusal) {
+    fn on_refused(self: Box<Self>, _: CreditRefusal) {
         *self.0.lock() = Some(false);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_an_account_ends_its_pending_credit_request() {
-    let (fixture, heard) = (Fixture::open().await, Arc::new(Mutex::new(None)));
+    let fixture = Fixture::open().await;
+    let heard = Arc::new(Mutex::new(None));
     let want = ReservationRequest { least: Money(10), most: Money(20), limits: LimitScope::Both };
-    let asked = fixture.credit.reserve("acme", want, || Box::new(TestWaiter(Arc::clone(&heard))));
+    let asked = fixture.credit.reserve_credit("acme", want, || Box::new(TestWaiter(Arc::clone(&heard))));
     assert!(matches!(asked, CreditReserveOutcome::Later), "the node has nothing yet");
     fixture.apply(OTHER).await;
-    let entering = fixture.credit.enter().expect("there is something to enter");
-    let entered = entering.ended.await.expect("it ends");
+    let entering = fixture.credit.submit_pending_requests().expect("there is something to enter");
+    let entered = entering.task.await.expect("it ends");
     assert!(entered.is_ok(), "{entered:?}");
-    fixture.credit.entered(&entering.requests, entered);
+    fixture.credit.on_requests_submitted(&entering.requests, entered);
     assert_eq!(*heard.lock(), Some(true), "an account that is not there is held to nothing");
-    assert!(fixture.credit.tick().is_none() && fixture.credit.enter().is_none(), "it is asked again");
+    assert!(
+        fixture.credit.run_timers().is_none() && fixture.credit.submit_pending_requests().is_none(),
+        "it is asked again"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_credit_requests_are_proposed_in_consecutive_batches() {
     const REQUESTS: u64 = 10_000;
     let fixture = Fixture::open().await;
-    let (wallet, run) = (fixture.acme(), fixture.credit.run().expect("it is a member"));
+    let wallet = fixture.acme();
+    let run = fixture.credit.node_run().expect("it is a member");
     let request = |sequence| CreditRequest {
         run,
         sequence,
@@ -93,7 +98,7 @@ async fn many_credit_requests_are_proposed_in_consecutive_batches() {
     };
     fixture.credit.requests.lock().extend((1..=REQUESTS).map(|sequence| (Arc::clone(&wallet), request(sequence))));
     let mut last = 0;
-    while let Some(entering) = fixture.credit.enter() {
+    while let Some(entering) = fixture.credit.submit_pending_requests() {
         let entry = |(wallet, request): &(Arc<Wallet>, CreditRequest)| BalanceOperation::Lend {
             account: wallet.name.clone(),
             request: request.clone(),
@@ -102,7 +107,7 @@ async fn many_credit_requests_are_proposed_in_consecutive_batches() {
         assert!(entries.len() < 5_000, "{} accounts would be one message", entries.len());
         assert_eq!(entering.requests[0].1.sequence, last + 1, "in their order");
         last = entering.requests.last().expect("no part is empty").1.sequence;
-        assert!(entering.ended.await.expect("it ends").is_ok());
+        assert!(entering.task.await.expect("it ends").is_ok());
     }
     assert_eq!(last, REQUESTS);
 }
@@ -112,21 +117,25 @@ async fn many_credit_requests_are_proposed_in_consecutive_batches() {
 async fn credit_is_not_enforced_while_a_member_runs_a_release_without_a_ledger() {
     let fixture = Fixture::speaking(5).await;
     let want = ReservationRequest { least: Money(10_000_001), most: Money(20_000_000), limits: LimitScope::Both };
-    let asked = fixture.credit.reserve("acme", want, || Box::new(TestWaiter(Arc::default())));
+    let asked = fixture.credit.reserve_credit("acme", want, || Box::new(TestWaiter(Arc::default())));
     assert!(matches!(asked, CreditReserveOutcome::Uncounted), "more than it has");
     assert_eq!(
-        fixture.credit.adopt("acme", BalanceAndDailyAmounts::both(Money(5)), None),
+        fixture.credit.adopt_reservation("acme", BalanceAndDailyAmounts::both(Money(5)), None),
         Reservation::default(),
         "nor one that such a node had"
     );
-    assert!(fixture.credit.enter().is_none() && fixture.credit.tick().is_none());
+    assert!(fixture.credit.submit_pending_requests().is_none() && fixture.credit.run_timers().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inherited_use_of_a_daily_limit_is_reported_only_if_all_members_apply_it() {
     for (protocol, reported) in [(15, &[][..]), (16, &[(2, Money(5))])] {
-        let (fixture, spent) = (Fixture::speaking(protocol).await, LimitScope::Daily.funds(Money(5)));
-        fixture.credit.adopt("daily:acme", spent, Some((2, spent)));
-        assert_eq!(fixture.credit.enter().expect("a request").requests[0].1.inherited_bundled, reported);
+        let fixture = Fixture::speaking(protocol).await;
+        let spent = LimitScope::Daily.funds(Money(5));
+        fixture.credit.adopt_reservation("daily:acme", spent, Some((2, spent)));
+        assert_eq!(
+            fixture.credit.submit_pending_requests().expect("a request").requests[0].1.inherited_bundled,
+            reported
+        );
     }
 }

@@ -24,7 +24,8 @@ const NUMBERS: &str = "
 /// The final status of a REGISTER for `to`, after its challenge.
 async fn status(node: SocketAddr, to: &str, login: &str, password: &str) -> u16 {
     let phone = UdpSocket::bind("127.0.74.2:0").await.expect("a port");
-    let (uri, local) = (format!("sip:{node}"), phone.local_addr().expect("bound"));
+    let uri = format!("sip:{node}");
+    let local = phone.local_addr().expect("bound");
     let mut challenge: Option<Challenge> = None;
     for cseq in 1..=2 {
         let mut request = MessageBuilder::request(Method::Register, &uri)
@@ -62,7 +63,10 @@ async fn own_number_registers_the_party_of_the_digest_name() {
         ("+442071230002@bravo.example", "bob", "sip:bob@bravo.example@user.invalid"),
     ] {
         let bindings = || {
-            node.parts().contacts.find(aor, supervise::now()).map_or(0, |aor| aor.contacts(supervise::now().mono).len())
+            node.components()
+                .contacts
+                .find_bindings(aor, supervise::now())
+                .map_or(0, |aor| aor.contacts(supervise::now().mono).len())
         };
         let before = bindings();
         assert_eq!(status(address, to, login, "s3cret").await, 200, "{to}");
@@ -87,6 +91,6 @@ async fn number_of_another_account_or_user_cannot_be_registered() {
     ] {
         assert_eq!(status(address, to, login, password).await, 403, "{to} by {login}");
     }
-    assert!(node.parts().contacts.is_empty());
+    assert!(node.components().contacts.is_empty());
     node.stop(Duration::ZERO).await;
 }

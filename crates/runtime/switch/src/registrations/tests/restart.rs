@@ -25,7 +25,7 @@ async fn a_phone_stays_registered_where_its_node_is_killed() {
     register(&phone, address, 1, Some("<sip:alice@192.168.7.2:5070>;expires=3600")).await;
     let left = killed(folder.path());
     let back = RegisteredContacts::open(&left.path().join("registrations")).expect("it opens");
-    let hops = back.hops(ALICE, supervise::now());
+    let hops = back.next_hops(ALICE, supervise::now());
     assert_eq!(hops.len(), 1, "her registration was confirmed to her");
     assert_eq!((hops[0].remote, hops[0].flow.map(|flow| flow.remote)), (behind_nat, Some(behind_nat)));
 
@@ -44,7 +44,7 @@ async fn a_node_that_starts_again_reaches_its_phones() {
     register(&phone, address, 1, Some("<sip:alice@192.168.7.2:5070>;expires=3600")).await;
     first.stop(Duration::ZERO).await;
     let (second, _) = node(folder.path()).await;
-    assert_eq!(distributed::known(&second.registrations().registrar, ALICE).map(|hops| hops.len()), Some(1));
+    assert_eq!(distributed::local_next_hops(&second.registrations().registrar, ALICE).map(|hops| hops.len()), Some(1));
     // Within one round of keep-alives.
     let mut buffer = [0; 2048];
     let heard = timeout(Duration::from_secs(40), phone.recv(&mut buffer)).await.expect("in time").expect("reads");
@@ -64,13 +64,15 @@ fn unreadable_store_is_set_aside() {
 
 #[test]
 fn restored_binding_keeps_only_its_remaining_expiry() {
-    let (there, here, now) = (RegisteredContacts::default(), RegisteredContacts::default(), supervise::now());
-    there.store(&bound(ALICE, now), FIRST_EPOCH, now).expect("room");
-    let copies = there.copies([ALICE], now);
-    assert!(!here.bring_back(&copies, 61_000, 1, now) && here.is_empty(), "it has run out while nothing ran");
-    assert!(here.bring_back(&copies, 20_000, 1, now));
+    let there = RegisteredContacts::default();
+    let calls = RegisteredContacts::default();
+    let now = supervise::now();
+    there.store_bindings(&bound(ALICE, now), FIRST_EPOCH, now).expect("room");
+    let copies = there.export_replicas([ALICE], now);
+    assert!(!calls.restore_from_disk(&copies, 61_000, 1, now) && calls.is_empty(), "it has run out while nothing ran");
+    assert!(calls.restore_from_disk(&copies, 20_000, 1, now));
     let after = |seconds| Now { mono: now.mono + Duration::from_secs(seconds), ..now };
-    assert_eq!((here.hops(ALICE, after(39)).len(), here.hops(ALICE, after(41)).len()), (1, 0));
+    assert_eq!((calls.next_hops(ALICE, after(39)).len(), calls.next_hops(ALICE, after(41)).len()), (1, 0));
 }
 
 #[test]
@@ -113,16 +115,16 @@ fn only_the_owners_extension_overrules_other_copies() {
     let later = now.after(Duration::from_secs(100));
     let name = Arc::from(ALICE);
     for turn in [None, Some(FIRST_EPOCH)] {
-        let here = RegisteredContacts::default();
+        let calls = RegisteredContacts::default();
         let there = RegisteredContacts::default();
-        here.store(&bound(ALICE, now), FIRST_EPOCH, now).expect("room");
-        there.adopt(&here.copies([ALICE], now), now).expect("room");
-        assert!(here.expiring(0, 1, now, Duration::from_secs(59)).is_empty());
-        assert_eq!(here.expiring(0, 1, now, Duration::from_secs(61)).len(), 1);
-        assert!(here.extend_bindings(&name, turn, now, |_| Some(later.mono + Duration::from_secs(1))));
-        there.adopt(&here.copies([ALICE], now), now).expect("room");
-        here.expire(0, 1, later, |_| true);
-        assert_eq!(here.hops(ALICE, later).len(), 1);
-        assert_eq!(there.hops(ALICE, later).len(), usize::from(turn.is_some()));
+        calls.store_bindings(&bound(ALICE, now), FIRST_EPOCH, now).expect("room");
+        there.merge_replicas(&calls.export_replicas([ALICE], now), now).expect("room");
+        assert!(calls.list_expiring(0, 1, now, Duration::from_secs(59)).is_empty());
+        assert_eq!(calls.list_expiring(0, 1, now, Duration::from_secs(61)).len(), 1);
+        assert!(calls.extend_bindings(&name, turn, now, |_| Some(later.mono + Duration::from_secs(1))));
+        there.merge_replicas(&calls.export_replicas([ALICE], now), now).expect("room");
+        calls.drop_expired(0, 1, later, |_| true);
+        assert_eq!(calls.next_hops(ALICE, later).len(), 1);
+        assert_eq!(there.next_hops(ALICE, later).len(), usize::from(turn.is_some()));
     }
 }

@@ -9,6 +9,17 @@ use proto::{AorCopies, AorCopy, ClosedConnection, FetchAors, RegistrarMessage, W
 impl WireFormat for RegistrationMeshMessage {
     type Protobuf = RegistrarMessage;
 
+    fn has_legacy_form(&self) -> bool {
+        match self {
+            Self::Register(_)
+            | Self::Copy(_)
+            | Self::Fetch { .. }
+            | Self::Lookup(_)
+            | Self::Held(_)
+            | Self::Closed(..) => true,
+        }
+    }
+
     fn into_protobuf(self) -> RegistrarMessage {
         let content = match self {
             Self::Register(carried) => Content::Register(carried.into_protobuf()),
@@ -37,12 +48,16 @@ impl WireFormat for RegistrationMeshMessage {
     }
 
     fn after_postcard(self) -> Self {
-        if let Self::Copy(copies) = self { Self::Copy(copies.complete()) } else { self }
+        if let Self::Copy(copies) = self { Self::Copy(copies.with_grants_in_rows()) } else { self }
     }
 }
 
 impl WireFormat for AorReplicas {
     type Protobuf = AorCopies;
+
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
 
     fn into_protobuf(self) -> AorCopies {
         let rows =
@@ -64,7 +79,7 @@ impl WireFormat for AorReplicas {
     }
 
     fn after_postcard(self) -> Self {
-        self.complete()
+        self.with_grants_in_rows()
     }
 }
 

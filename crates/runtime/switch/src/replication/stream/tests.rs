@@ -6,8 +6,8 @@ fn id(call: u64) -> CallId {
     CallId { shard: 0, epoch: 0, call }
 }
 
-fn item(what: StandbyUpdate) -> QueuedStandbyUpdate {
-    QueuedStandbyUpdate { waiter: None, what, since: Instant::ORIGIN, urgency: StandbyUpdateUrgency::Gathered }
+fn item(update: StandbyUpdate) -> QueuedStandbyUpdate {
+    QueuedStandbyUpdate { waiter: None, update, since: Instant::ORIGIN, urgency: StandbyUpdateUrgency::Gathered }
 }
 
 fn state(number: u32, bytes: usize) -> QueuedStandbyUpdate {
@@ -16,30 +16,34 @@ fn state(number: u32, bytes: usize) -> QueuedStandbyUpdate {
 
 #[test]
 fn watermark_is_sent_between_keepalives_but_not_to_a_standby_without_calls() {
-    let (stream, now) = (CheckpointStream::new(2), Instant::ORIGIN + MAX_REPLICA_KEEPALIVE_INTERVAL);
-    assert!(stream.put(id(1), item(StandbyUpdate::Alive)) && stream.batch(Instant::ORIGIN).len() == 1);
+    let stream = CheckpointStream::new(2);
+    let now = Instant::ORIGIN + MAX_REPLICA_KEEPALIVE_INTERVAL;
+    assert!(stream.queue_update(id(1), item(StandbyUpdate::Alive)) && stream.take_batch(Instant::ORIGIN).len() == 1);
     stream.put_watermark(now, now);
-    assert_eq!((stream.due(), stream.take_watermark()), (Some(now + CHECKPOINT_BATCH_DELAY), Some(now)));
+    assert_eq!((stream.next_batch_due(), stream.take_watermark()), (Some(now + CHECKPOINT_BATCH_DELAY), Some(now)));
     stream.put_watermark(now + CHECKPOINT_BATCH_DELAY, now + CHECKPOINT_BATCH_DELAY);
-    assert_eq!((stream.due(), stream.take_watermark()), (None, None));
+    assert_eq!((stream.next_batch_due(), stream.take_watermark()), (None, None));
 }
 
 #[test]
 fn newer_checkpoint_replaces_a_queued_one() {
     let stream = CheckpointStream::new(2);
-    assert!(stream.put(id(1), state(1, 10)) && stream.put(id(2), state(1, 10)));
-    assert!(stream.put(id(1), state(2, 10)) && stream.put(id(1), item(StandbyUpdate::Alive)));
-    let batch = stream.batch(Instant::ORIGIN);
+    assert!(stream.queue_update(id(1), state(1, 10)) && stream.queue_update(id(2), state(1, 10)));
+    assert!(stream.queue_update(id(1), state(2, 10)) && stream.queue_update(id(1), item(StandbyUpdate::Alive)));
+    let batch = stream.take_batch(Instant::ORIGIN);
     let numbers: Vec<_> = batch
         .iter()
-        .map(|(call, item)| (call.call, matches!(item.what, StandbyUpdate::State { number: 2, .. })))
+        .map(|(call, item)| (call.call, matches!(item.update, StandbyUpdate::State { number: 2, .. })))
         .collect();
     assert_eq!(numbers, [(1, true), (2, false)], "in the order in which they came, each once");
-    assert!(stream.batch(Instant::ORIGIN).is_empty());
-    stream.put(id(1), state(3, 10));
-    stream.put(id(1), item(StandbyUpdate::Forget(ReplicaDeletionTicket::default())));
+    assert!(stream.take_batch(Instant::ORIGIN).is_empty());
+    stream.queue_update(id(1), state(3, 10));
+    stream.queue_update(id(1), item(StandbyUpdate::Forget(ReplicaDeletionTicket::default())));
     assert!(
-        matches!(stream.batch(Instant::ORIGIN)[..], [(_, QueuedStandbyUpdate { what: StandbyUpdate::Forget(_), .. })]),
+        matches!(
+            stream.take_batch(Instant::ORIGIN)[..],
+            [(_, QueuedStandbyUpdate { update: StandbyUpdate::Forget(_), .. })]
+        ),
         "an end is never taken back"
     );
 }
@@ -47,7 +51,7 @@ fn newer_checkpoint_replaces_a_queued_one() {
 #[test]
 fn only_an_ack_is_sent_without_state_and_only_to_a_holder_of_the_previous_one() {
     let whole = |point, is_known, bytes| {
-        let sent = StandbyUpdate::at(point, is_known, (3, Instant::ORIGIN, bytes));
+        let sent = StandbyUpdate::for_checkpoint(point, is_known, (3, Instant::ORIGIN, bytes));
         assert!(matches!(sent, StandbyUpdate::State { number: 3, .. } | StandbyUpdate::Acknowledged { number: 3, .. }));
         matches!(sent, StandbyUpdate::State { .. })
     };
@@ -70,10 +74,17 @@ fn only_an_ack_is_sent_without_state_and_only_to_a_holder_of_the_previous_one() 
 fn ack_update_is_merged_into_a_queued_checkpoint() {
     let stream = CheckpointStream::new(2);
     let acknowledged = || item(StandbyUpdate::Acknowledged { number: 2, written: Instant::ORIGIN });
-    assert!(stream.put(id(1), acknowledged()) && stream.put(id(2), state(1, 10)) && stream.put(id(2), acknowledged()));
-    let batch = stream.batch(Instant::ORIGIN);
-    assert!(matches!(batch[0].1.what, StandbyUpdate::Acknowledged { number: 2, .. }));
-    assert!(matches!(batch[1].1.what, StandbyUpdate::State { number: 2, bytes: None, .. }), "the newest, as it leaves");
+    assert!(
+        stream.queue_update(id(1), acknowledged())
+            && stream.queue_update(id(2), state(1, 10))
+            && stream.queue_update(id(2), acknowledged())
+    );
+    let batch = stream.take_batch(Instant::ORIGIN);
+    assert!(matches!(batch[0].1.update, StandbyUpdate::Acknowledged { number: 2, .. }));
+    assert!(
+        matches!(batch[1].1.update, StandbyUpdate::State { number: 2, bytes: None, .. }),
+        "the newest, as it leaves"
+    );
     assert_eq!(batch.len(), 2);
 }
 
@@ -82,52 +93,55 @@ fn an_awaited_update_is_sent_promptly_with_the_queued_ones() {
     let stream = CheckpointStream::new(2);
     let at = |ms: u64| Instant::from_micros(ms * 1_000);
     let put = |call, ms, urgency| {
-        let what = StandbyUpdate::State { number: 1, written: at(ms), bytes: None };
-        stream.put(id(call), QueuedStandbyUpdate { waiter: None, what, since: at(ms), urgency })
+        let update = StandbyUpdate::State { number: 1, written: at(ms), bytes: None };
+        stream.queue_update(id(call), QueuedStandbyUpdate { waiter: None, update, since: at(ms), urgency })
     };
-    let calls = |ms| stream.batch(at(ms)).iter().map(|(id, item)| (id.call, item.since)).collect::<Vec<_>>();
-    assert_eq!(stream.due(), None);
+    let calls = |ms| stream.take_batch(at(ms)).iter().map(|(id, item)| (id.call, item.since)).collect::<Vec<_>>();
+    assert_eq!(stream.next_batch_due(), None);
     assert!(
         put(1, 0, StandbyUpdateUrgency::Gathered)
             && put(2, 35, StandbyUpdateUrgency::Gathered)
             && put(1, 36, StandbyUpdateUrgency::Gathered)
     );
-    assert_eq!(stream.due(), Some(at(0) + CHECKPOINT_BATCH_DELAY), "the oldest decides");
+    assert_eq!(stream.next_batch_due(), Some(at(0) + CHECKPOINT_BATCH_DELAY), "the oldest decides");
     assert!(put(3, 37, StandbyUpdateUrgency::Awaited) && put(3, 38, StandbyUpdateUrgency::Gathered));
-    assert_eq!(stream.due(), Some(at(37)), "a newer state of that call is waited for as much");
+    assert_eq!(stream.next_batch_due(), Some(at(37)), "a newer state of that call is waited for as much");
     assert_eq!(calls(38), [(3, at(37)), (1, at(36))], "what came a moment ago stays");
-    assert_eq!(stream.due(), Some(at(35) + CHECKPOINT_BATCH_DELAY));
+    assert_eq!(stream.next_batch_due(), Some(at(35) + CHECKPOINT_BATCH_DELAY));
     assert!(put(1, 39, StandbyUpdateUrgency::Awaited) && put(2, 39, StandbyUpdateUrgency::Awaited));
     assert_eq!(
-        stream.due(),
+        stream.next_batch_due(),
         Some(at(38) + URGENT_CHECKPOINT_BATCH_INTERVAL),
         "behind the last batch it gathers others"
     );
-    assert_eq!((calls(40), stream.due()), (vec![(1, at(39)), (2, at(39))], Some(at(35) + CHECKPOINT_BATCH_DELAY)));
+    assert_eq!(
+        (calls(40), stream.next_batch_due()),
+        (vec![(1, at(39)), (2, at(39))], Some(at(35) + CHECKPOINT_BATCH_DELAY))
+    );
     assert!(put(2, 42, StandbyUpdateUrgency::Gathered) && put(4, 60, StandbyUpdateUrgency::Gathered));
     assert_eq!(calls(85), [(2, at(42)), (4, at(60))], "where nobody waits all go together");
-    assert_eq!((calls(86), stream.due()), (vec![], None));
+    assert_eq!((calls(86), stream.next_batch_due()), (vec![], None));
     assert!(put(1, 160, StandbyUpdateUrgency::Awaited));
-    assert_eq!(stream.due(), Some(at(160)), "long behind the last one nothing waits");
+    assert_eq!(stream.next_batch_due(), Some(at(160)), "long behind the last one nothing waits");
 }
 
 #[tokio::test]
 async fn a_due_batch_is_flushed_by_the_next_sender() {
     let stream = CheckpointStream::new(2);
     let put = |call, us| {
-        let what = StandbyUpdate::State { number: 1, written: Instant::from_micros(us), bytes: None };
-        stream.put(
+        let update = StandbyUpdate::State { number: 1, written: Instant::from_micros(us), bytes: None };
+        stream.queue_update(
             id(call),
             QueuedStandbyUpdate {
                 waiter: None,
-                what,
+                update,
                 since: Instant::from_micros(us),
                 urgency: StandbyUpdateUrgency::Awaited,
             },
         )
     };
     let is_woken = async || tokio::time::timeout(Duration::ZERO, stream.wake.notified()).await.is_ok();
-    assert!(put(1, 0) && is_woken().await && stream.batch(Instant::ORIGIN).len() == 1);
+    assert!(put(1, 0) && is_woken().await && stream.take_batch(Instant::ORIGIN).len() == 1);
     assert!(put(2, 1_000) && is_woken().await, "to be on time");
     assert!(put(3, 2_000) && !is_woken().await, "it is not time yet");
     assert!(put(4, 2_500) && is_woken().await);
@@ -137,15 +151,19 @@ async fn a_due_batch_is_flushed_by_the_next_sender() {
 fn a_batch_is_bounded_and_nothing_is_left_behind() {
     for urgency in [StandbyUpdateUrgency::Gathered, StandbyUpdateUrgency::Awaited] {
         let stream = CheckpointStream::new(2);
-        (0..100).for_each(|call| assert!(stream.put(id(call), QueuedStandbyUpdate { urgency, ..state(1, 10_000) })));
-        let (mut batches, mut calls) = (0, 0);
-        while let Some(due) = stream.due() {
-            let batch = stream.batch(due);
+        (0..100).for_each(|call| {
+            assert!(stream.queue_update(id(call), QueuedStandbyUpdate { urgency, ..state(1, 10_000) }))
+        });
+        let mut batches = 0;
+        let mut calls = 0;
+        while let Some(due) = stream.next_batch_due() {
+            let batch = stream.take_batch(due);
             assert!(batch.len() <= MAX_CHECKPOINT_BATCH_BYTES / 10_000 + 1);
-            (batches, calls) = (batches + 1, calls + batch.len());
+            batches = batches + 1;
+            calls = calls + batch.len();
         }
         assert_eq!((batches, calls), (4, 100), "{urgency:?}");
-        assert!(stream.batch(Instant::ORIGIN).is_empty(), "nothing waits");
+        assert!(stream.take_batch(Instant::ORIGIN).is_empty(), "nothing waits");
     }
 }
 
@@ -161,7 +179,7 @@ async fn batches_are_sent_in_order_regardless_of_task_scheduling() {
                 std::future::pending::<()>().await;
             }
         };
-        launch(&mut flights, flight).await;
+        start_sending(&mut flights, flight).await;
         assert_eq!(heard.try_recv(), Ok(number), "nothing else has run");
     }
     assert_eq!(flights.len(), 2, "the first is there already");

@@ -21,6 +21,19 @@ proto::convert!(NodeIncarnation, NodeIncarnation);
 impl WireFormat for ReplicationMessage {
     type Protobuf = proto::TakeoverMessage;
 
+    fn has_legacy_form(&self) -> bool {
+        match self {
+            Self::Keep { .. }
+            | Self::Inherit { .. }
+            | Self::Hand { .. }
+            | Self::Over { .. }
+            | Self::Ask { .. }
+            | Self::Substitute { .. }
+            | Self::Locate { .. }
+            | Self::FindInvites { .. } => true,
+        }
+    }
+
     fn into_protobuf(self) -> Self::Protobuf {
         let updates = |owner: NodeIncarnation, pieces: Vec<ReplicaUpdate>| CallUpdates {
             owner: owner.into_wire(),
@@ -71,6 +84,10 @@ impl WireFormat for ReplicationMessage {
 impl WireFormat for TimedReplicationMessage {
     type Protobuf = proto::TakeoverMessage;
 
+    fn has_legacy_form(&self) -> bool {
+        self.message.has_legacy_form()
+    }
+
     fn into_protobuf(self) -> Self::Protobuf {
         proto::TakeoverMessage { times: self.times, ..self.message.into_protobuf() }
     }
@@ -117,6 +134,10 @@ impl WireConvert<CallUpdate> for ReplicaUpdate {
 impl WireFormat for RefusedCheckpointsReply {
     type Protobuf = CallIds;
 
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
+
     fn into_protobuf(self) -> Self::Protobuf {
         CallIds { calls: self.not.into_wire() }
     }
@@ -128,6 +149,10 @@ impl WireFormat for RefusedCheckpointsReply {
 
 impl WireFormat for TakeoverClaimsReply {
     type Protobuf = proto::KnownCalls;
+
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
 
     fn into_protobuf(self) -> Self::Protobuf {
         self.into_wire()
@@ -141,6 +166,10 @@ impl WireFormat for TakeoverClaimsReply {
 impl WireFormat for TakenOverInvites {
     type Protobuf = proto::TakenInvites;
 
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
+
     fn into_protobuf(self) -> Self::Protobuf {
         self.into_wire()
     }
@@ -152,6 +181,10 @@ impl WireFormat for TakenOverInvites {
 
 impl WireFormat for LocateCallsReply {
     type Protobuf = proto::CallHoldings;
+
+    fn has_legacy_form(&self) -> bool {
+        true
+    }
 
     fn into_protobuf(self) -> Self::Protobuf {
         proto::CallHoldings { calls: self.0.into_wire() }

@@ -69,7 +69,7 @@ impl Takeover {
             let is_due = now.since(call.replicated) >= POSTPONED_REPLICA_REFRESH_INTERVAL;
             if is_due && is_leased && call.facts.is_recent(now) {
                 call.replicated = now;
-                self.calls.replicate(*id, &call.slot, &call.origin.entry, call.facts.alive);
+                self.calls.replicate_entry(*id, &call.slot, &call.origin.entry, call.facts.alive);
             }
         }
         for (id, timeout) in timeouts {
@@ -84,7 +84,7 @@ impl Takeover {
     /// `down_since` keeps when the node's SIP port was found closed.
     async fn check_former_node(self: &Arc<Self>, former: NodeIncarnation, down_since: &mut Option<Instant>) {
         let calls = self.postponed.list_calls_of(former);
-        let liveness = self.cluster.replicated().member(former.node).map(|member| member.liveness);
+        let liveness = self.cluster.replicated_state().member(former.node).map(|member| member.liveness);
         match liveness {
             None => calls.into_iter().for_each(|id| self.apply_former_node_report(id, FormerNodeReport::default())),
             Some(Liveness::Up | Liveness::Draining) => self.ask_returned_node(former, &calls).await,
@@ -95,7 +95,7 @@ impl Takeover {
                     let mut table = self.postponed.0.lock();
                     if let Some(call) = table.calls.get(&id) {
                         let input = call.facts.input_while_fenced(call.state(), now, *down_since);
-                        self.apply_locked(&mut table, id, input);
+                        self.apply_input_under_lock(&mut table, id, input);
                     }
                 }
             }
@@ -119,7 +119,7 @@ impl Takeover {
         let mut table = self.postponed.0.lock();
         let Some(call) = table.calls.get_mut(&id) else { return };
         let input = call.facts.input_for_report(call.state(), supervise::now().mono, report);
-        self.apply_locked(&mut table, id, input);
+        self.apply_input_under_lock(&mut table, id, input);
     }
 
     /// Moves the linked calls whose conversations no longer wait.
@@ -135,7 +135,7 @@ impl Takeover {
         }
         for calls in reports.begin_round(&own).chunks(LINKED_CALLS_PER_QUERY) {
             let mut replies = self.ask_live_nodes_for_claims(calls).await;
-            replies.push(self.list_claims(self.incarnation(), calls));
+            replies.push(self.list_claims(self.own_incarnation(), calls));
             for reply in replies {
                 reports.add_reply(reply.taken, reply.linked);
             }
@@ -149,7 +149,7 @@ impl Takeover {
             let mut table = self.postponed.0.lock();
             let Some(call) = table.calls.get_mut(&linked.call) else { continue };
             if let Some(input) = call.conversation.input(supervise::now().mono, verdict, linked.missing) {
-                self.apply_locked(&mut table, linked.call, input);
+                self.apply_input_under_lock(&mut table, linked.call, input);
             }
         }
     }

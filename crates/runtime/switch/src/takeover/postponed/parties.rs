@@ -13,7 +13,7 @@ use ownership::postponement::TAKEOVER_PARTY_SEARCH_TIMEOUT;
 use ownership::{Input, Lease, State};
 use primitives::clock::Instant;
 use rustc_hash::FxHashMap;
-use sip::{Flow, Message, MessageBuilder, Method, Name};
+use sip::{Flow, Message, MessageBuilder, Method, Name, status};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ pub(super) struct MissingParty {
 }
 
 impl MissingParty {
-    pub(super) fn of(party: &PartyToReachOnTakeover) -> Self {
+    pub(super) fn from_party(party: &PartyToReachOnTakeover) -> Self {
         Self { flow: party.flow, call_id: party.dialog.call_id().into() }
     }
 }
@@ -91,7 +91,7 @@ impl Takeover {
             call.requests.push(HeldRequest { request, flow, since: supervise::now().mono });
         }
         if is_bye {
-            return self.apply_locked(&mut table, id, Input::PartyHungUp);
+            return self.apply_input_under_lock(&mut table, id, Input::PartyHungUp);
         }
         self.report_if_all_found(&mut table, id);
         true
@@ -103,9 +103,14 @@ impl Takeover {
         for HeldRequest { request, flow, .. } in call.requests.extract_if(.., is_overdue) {
             if request.method() != Method::Ack {
                 let request = request.from_source(flow.remote);
-                let response = MessageBuilder::response(&request, 500, None, &format!("s{:x}", random::seed()));
+                let response = MessageBuilder::response(
+                    &request,
+                    status::SERVER_INTERNAL_ERROR,
+                    None,
+                    &format!("s{:x}", random::seed()),
+                );
                 let response = response.header(Name::RetryAfter, HELD_REQUEST_RETRY_AFTER_SECONDS).finish();
-                self.effects.outlet.send_back(response, &request, &flow);
+                self.effects.sip_sender.send_response(response, &request, &flow);
             }
         }
     }
@@ -113,7 +118,7 @@ impl Takeover {
     /// A linked call waits for its whole conversation instead.
     pub(super) fn report_if_all_found(self: &Arc<Self>, table: &mut PostponedTable, id: CallId) {
         if table.calls.get(&id).is_some_and(|call| call.missing.is_empty() && call.links.is_empty()) {
-            self.apply_locked(table, id, Input::PartiesFound);
+            self.apply_input_under_lock(table, id, Input::PartiesFound);
         }
     }
 
@@ -153,7 +158,7 @@ impl Takeover {
         if !is_wanted() {
             return;
         }
-        let Some(flow) = self.search(Some(former.node), &party, is_wanted, is_waiting).await else { return };
+        let Some(flow) = self.search_for_flow(Some(former.node), &party, is_wanted, is_waiting).await else { return };
         let calls = self.postponed.0.lock().searches.get_mut(&former).and_then(|it| it.calls.remove(&party.flow));
         let found = tokio::time::Instant::now();
         for (index, id) in (0_u32..).zip(calls.unwrap_or_default()) {

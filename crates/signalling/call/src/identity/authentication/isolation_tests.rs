@@ -107,8 +107,8 @@ fn invite([address, from, contact, uri]: Request) -> Message {
 fn identify(view: &View, settings: &Settings, request: Request) -> String {
     let remote = format!("{}:5060", request[0]).parse().unwrap();
     let flow = Flow::new(Transport::Udp, "10.0.9.1:5060".parse().unwrap(), remote);
-    let env = NodeContextWithTime { view, settings, locals: &LocalListeners::default(), now: Now::default() };
-    match identify_source(&env, &invite(request), &flow) {
+    let context = NodeContextWithTime { view, settings, locals: &LocalListeners::default(), now: Now::default() };
+    match identify_source(&context, &invite(request), &flow) {
         AuthOutcome::Known(source, _) => source.name().to_string(),
         AuthOutcome::Challenge(value) => value.split(',').filter(|part| !part.contains("nonce=")).collect(),
         other @ (AuthOutcome::Refused(_) | AuthOutcome::Wrong | AuthOutcome::Stranger) => format!("{other:?}"),
@@ -117,7 +117,8 @@ fn identify(view: &View, settings: &Settings, request: Request) -> String {
 
 /// The target and the charges of each attempt of a call.
 fn route(view: &View, origin: CallOrigin<'_>, called: &str) -> Vec<(String, Vec<Charge>)> {
-    let (at, account) = (Wall(1_800_000_000_000), origin.account().cloned().unwrap_or_default());
+    let at = Wall(1_800_000_000_000);
+    let account = origin.account().cloned().unwrap_or_default();
     let plan = view.plan(&Query { origin, called, caller: BRAVO_NUMBER, at, seed: 0, explain: false, quality: None });
     let attempts = plan.iter().flat_map(|plan| &plan.attempts);
     attempts.map(|it| (format!("{} {}", it.target, it.called), view.charges(&it.sale(&account, at)))).collect()
@@ -125,7 +126,8 @@ fn route(view: &View, origin: CallOrigin<'_>, called: &str) -> Vec<(String, Vec<
 
 /// What the other parties can observe.
 fn observe(tables: &Tables, requests: &[Request]) -> Vec<String> {
-    let (view, settings) = (View::build(tables, 1), settings());
+    let view = View::build(tables, 1);
+    let settings = settings();
     let mut seen: Vec<_> = requests.iter().map(|it| format!("{it:?}: {}", identify(&view, &settings, *it))).collect();
     let trunk = |name: &str| CallOrigin::Trunk(view.trunk(name).unwrap());
     for origin in [trunk("carrier"), trunk("bravo-pbx"), CallOrigin::User(view.user("desk").unwrap())] {
@@ -216,8 +218,10 @@ fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
     let paths = |kind: Kind| permitted(kind.section(), &[]).into_iter().map(move |(path, _)| (kind, path));
     let mut unchanged: BTreeSet<_> = Kind::all().flat_map(paths).collect();
     for seed in testkit::seeds(0..4) {
-        let (mut random, mut requests) = (seed, OTHER_PARTIES_TEST_REQUESTS.to_vec());
-        let (mut quiet, mut busy) = (start.clone(), start.clone());
+        let mut random = seed;
+        let mut requests = OTHER_PARTIES_TEST_REQUESTS.to_vec();
+        let mut quiet = start.clone();
+        let mut busy = start.clone();
         for (row, request) in later_trunks() {
             let expected = observe(&quiet, &requests);
             for _ in 0..80 {
@@ -273,7 +277,8 @@ fn customers_new_users_take_no_name_of_another_party() {
 
 #[test]
 fn registered_phone_wins_against_another_customers_approved_address() {
-    let (view, settings) = (testkit::tables::view(ISOLATION_TEST_TABLES), settings());
+    let view = testkit::tables::view(ISOLATION_TEST_TABLES);
+    let settings = settings();
     let sender = |address, from, contact| identify(&view, &settings, [address, from, contact, OUTBOUND_TARGET]);
     assert_eq!(sender("10.0.1.1", "desk", "ua"), "acme-pbx");
     for (address, user) in [("10.0.1.1", "desk"), ("10.0.1.1", "alice"), ("10.0.3.1", "desk")] {
@@ -287,7 +292,8 @@ fn registered_phone_wins_against_another_customers_approved_address() {
 
 #[test]
 fn customer_cannot_send_its_did_to_its_own_paid_trunk() {
-    let (view, did) = (testkit::tables::view(ISOLATION_TEST_TABLES), RowKey::Number(ACME_NUMBER.parse().unwrap()));
+    let view = testkit::tables::view(ISOLATION_TEST_TABLES);
+    let did = RowKey::Number(ACME_NUMBER.parse().unwrap());
     let is_allowed = |to: &str| as_acme(view.tables(), &did, json!({ "on_busy": to })).is_some();
     assert_eq!(["trunk:acme-routes", "group:sales", "user:alice"].map(is_allowed), [false, false, true]);
 }
@@ -298,7 +304,8 @@ fn unverified_address_carries_only_the_customers_calls_and_can_be_banned() {
     let patch = json!({ "ingress": { "from": ["10.0.1.1", "10.0.5.0/24", "10.0.6.1", "10.0.9.1"] } });
     let listed = as_acme(&start, &RowKey::Trunk("acme-pbx".into()), patch).unwrap();
     assert_eq!(observe(&listed, &OTHER_PARTIES_TEST_REQUESTS), observe(&start, &OTHER_PARTIES_TEST_REQUESTS));
-    let (view, settings) = (View::build(&listed, 1), settings());
+    let view = View::build(&listed, 1);
+    let settings = settings();
     let is_acmes = |address, from, uri| identify(&view, &settings, [address, from, "ua", uri]) == "acme-pbx";
     assert!(
         is_acmes("10.0.5.1", MOBILE_NUMBER, OUTBOUND_TARGET) && is_acmes("10.0.1.1", BRAVO_NUMBER, OUTBOUND_TARGET)
@@ -310,7 +317,8 @@ fn unverified_address_carries_only_the_customers_calls_and_can_be_banned() {
         "both accounts are there"
     );
     let request = invite(OTHER_PARTIES_TEST_REQUESTS[0]);
-    let peer =
-        |address: &str| settings.authenticate(&view, Now::default(), &request, address.parse().unwrap(), "r").peer;
+    let peer = |address: &str| {
+        settings.begin_digest_exchange(&view, Now::default(), &request, address.parse().unwrap(), "r").peer
+    };
     assert!(peer("10.0.1.1").is_trunk && !peer("10.0.5.1").is_trunk);
 }

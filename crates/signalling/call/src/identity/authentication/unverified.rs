@@ -3,9 +3,9 @@
 //! A phone sends credentials only after a challenge (RFC 3261 §22.2), and a trunk without a password cannot answer one.
 //! So the first request decides. In doubt it is not the trunk's, because the customer can have its address approved.
 
-use super::{domain_of, from_user};
+use super::{domain_of, user_in_from_header};
 use crate::context::NodeContextWithTime;
-use crate::identity::numbers::{dialled, is_own, presented};
+use crate::identity::numbers::{dialled_target, is_own_number, presented_number};
 use crate::identity::source::TrunkOrUser;
 use routing::{CallOrigin, View};
 use schema::tables::IndexTerm;
@@ -17,10 +17,17 @@ use std::sync::Arc;
 use trunk::translate;
 
 /// Whether a request from an unverified address of `trunk` counts as that trunk's.
-pub(super) fn identifies(env: &NodeContextWithTime<'_>, trunk: &Arc<Trunk>, invite: &Message, flow: &Flow) -> bool {
-    let (view, address, source) = (env.view, flow.remote.ip().to_canonical(), TrunkOrUser::Trunk(trunk.clone()));
-    let caller = presented(env, &source, invite).and_then(|number| number.parse::<E164>().ok());
-    let has_own_number = caller.is_some_and(|number| is_own(view, &source, number));
+pub(super) fn identifies_trunk(
+    context: &NodeContextWithTime<'_>,
+    trunk: &Arc<Trunk>,
+    invite: &Message,
+    flow: &Flow,
+) -> bool {
+    let view = context.view;
+    let address = flow.remote.ip().to_canonical();
+    let source = TrunkOrUser::Trunk(trunk.clone());
+    let caller = presented_number(context, &source, invite).and_then(|number| number.parse::<E164>().ok());
+    let has_own_number = caller.is_some_and(|number| is_own_number(view, &source, number));
     let named = named_accounts(view, invite);
     if address == flow.local.ip().to_canonical()
         || view.is_foreign_gateway(trunk, address)
@@ -29,7 +36,8 @@ pub(super) fn identifies(env: &NodeContextWithTime<'_>, trunk: &Arc<Trunk>, invi
     {
         return false;
     }
-    let (account, dialled) = (source.account(), dialled(invite).unwrap_or_default());
+    let account = source.account_name();
+    let dialled = dialled_target(invite).unwrap_or_default();
     let prefix = trunk.ingress.as_ref().map_or("", |ingress| &ingress.tech_prefix);
     let has_prefix = !prefix.is_empty() && translate::has_tech_prefix(&dialled, prefix);
     let shows_account = has_own_number || has_prefix || !named.is_empty();
@@ -37,14 +45,14 @@ pub(super) fn identifies(env: &NodeContextWithTime<'_>, trunk: &Arc<Trunk>, invi
     let users = view.users_of_account(&account);
     let trunks = view.tables().trunks().find(IndexTerm::Account(&account));
     let logins = trunks.filter_map(|own| own.ingress.as_ref()?.username.as_deref());
-    match env.settings.auth.has_authenticated(address, logins.chain(users.iter().map(|user| &*user.name))) {
+    match context.settings.auth.has_authenticated(address, logins.chain(users.iter().map(|user| &*user.name))) {
         // Another account's PBX presents the customer's number when it forwards the customer's call.
         Some(false) => shows_account && is_emergency(),
         // Other accounts may be behind the same NAT.
         Some(true) => shows_account,
         None => {
-            let may_be_phone =
-                from_user(invite).eq_ignore_ascii_case("anonymous") && view.tables().users().len() > users.len();
+            let may_be_phone = user_in_from_header(invite).eq_ignore_ascii_case("anonymous")
+                && view.tables().users().len() > users.len();
             shows_account || is_emergency() || !(may_be_phone || view.has_foreign_roamer(trunk))
         }
     }
@@ -53,8 +61,8 @@ pub(super) fn identifies(env: &NodeContextWithTime<'_>, trunk: &Arc<Trunk>, invi
 /// The accounts of the SIP domains and digest user names in a request. A user or trunk may have no account.
 fn named_accounts<'v>(view: &'v View, invite: &Message) -> Vec<Option<&'v schema::Name>> {
     let domain = domain_of(view, invite, &[]);
-    let of_login = |login: &str| {
-        let name = domain.qualify(login);
+    let of_login = |digest_state: &str| {
+        let name = domain.qualify(digest_state);
         let of_user = view.user(&name).map(|user| user.account.as_ref());
         of_user.or_else(|| view.trunk_by_username(&name).map(|trunk| trunk.account.as_ref()))
     };

@@ -1,7 +1,7 @@
 //! Offers and answers for a leg that uses DTLS-SRTP. Such a leg has one transport, which carries its audio and a
 //! browser's video.
 
-use super::{DtlsPeer, MediaSecurity, SdpKeying, StreamKeyings, is_shaken};
+use super::{DtlsPeer, MediaSecurity, SdpKeying, StreamKeyings, uses_dtls_srtp};
 use crate::effect::MediaSide;
 use crate::media::handshake;
 use sip::sdp::{MediaDescription as Stream, SessionDescription};
@@ -24,53 +24,56 @@ fn video_mid(agreed: Option<(&SessionDescription, &SessionDescription)>) -> Stri
 impl MediaSecurity {
     /// The index of the video stream in `from`'s offer that the other party is offered.
     pub(in crate::media) fn offered_video(&self, from: MediaSide, offer: &SessionDescription) -> Option<usize> {
-        accepted_video(offer, self.refused(from, offer).ok()?)
+        accepted_video(offer, self.find_streams_to_reject(from, offer).ok()?)
     }
 
     /// Whether video may pass as stream `index` of `from`'s offer, in a call in which a party uses DTLS-SRTP.
     pub(super) fn allows_video(&self, from: MediaSide, offer: &SessionDescription, index: usize) -> bool {
-        let is_bundled = || handshake::video(offer).is_some_and(|(video, _)| video == index);
+        let is_bundled = || handshake::bundled_video_stream(offer).is_some_and(|(video, _)| video == index);
         let to = from.other().index();
-        (!is_shaken(offer) || (self.has_video[from.index()] && is_bundled()))
-            && (!self.ways[to].shakes || self.has_video[to])
+        (!uses_dtls_srtp(offer) || (self.has_video[from.index()] && is_bundled()))
+            && (!self.key_exchanges[to].uses_dtls_srtp || self.has_video[to])
     }
 
     /// Whether a DTLS handshake has produced keys for a side. They stay valid if its audio moves to another stream of
     /// the call.
     fn has_keys(&self, side: MediaSide) -> bool {
-        self.shaken.iter().any(|shaken| shaken.side == side)
+        self.dtls_keys.iter().any(|shaken| shaken.side == side)
     }
 
     /// The SRTP attributes of an offer to a party that uses DTLS-SRTP; `None` for any other party.
-    pub(super) fn offer_handshake(
+    pub(super) fn dtls_offer_keying(
         &mut self,
         to: MediaSide,
         [sent, received]: [Option<&SessionDescription>; 2],
-        (offer, refused): (&SessionDescription, u16),
+        (offer, rejected_stream_mask): (&SessionDescription, u16),
         ports: &[[SocketAddr; 2]],
     ) -> Option<SdpKeying> {
-        let way = self.ways[to.index()];
+        let key_exchange = self.key_exchanges[to.index()];
         let [ours, theirs] = [sent, received].map(|session| Some(session?.live_audio()?.1));
         let agreed = ours.zip(theirs);
-        if !agreed.map_or(way.shakes, |(ours, _)| handshake::is_shaken(&ours)) {
+        if !agreed.map_or(key_exchange.uses_dtls_srtp, |(ours, _)| handshake::uses_dtls_srtp(&ours)) {
             return None;
         }
         let proto = match agreed {
             Some((ours, _)) => ours.proto(),
-            None if way.refuses_feedback => "UDP/TLS/RTP/SAVP",
+            None if key_exchange.refuses_feedback => "UDP/TLS/RTP/SAVP",
             None => "UDP/TLS/RTP/SAVPF",
         };
-        let (ours, has_keys) = (ours.filter(handshake::is_shaken), self.has_keys(to));
+        let ours = ours.filter(handshake::uses_dtls_srtp);
+        let has_keys = self.has_keys(to);
         let mut streams: StreamKeyings = offer.medias().map(|_| None).collect();
-        let is_webrtc = theirs.map_or(way.is_web, |theirs| handshake::is_webrtc(&theirs));
+        let is_webrtc = theirs.map_or(key_exchange.is_web, |theirs| handshake::is_webrtc(&theirs));
         let is_taken = |(index, stream): &(usize, Stream<'_>)| {
-            refused >> index & 1 == 0 && stream.is_audio() && !stream.is_rejected()
+            rejected_stream_mask >> index & 1 == 0 && stream.is_audio() && !stream.is_rejected()
         };
         if let Some((index, _)) = offer.medias().enumerate().take(ports.len()).find(is_taken) {
             let at = ports[index][to.index()];
-            let audio = handshake::offer(&mut self.maker, ours.as_ref(), has_keys, proto, at)?;
-            if let Some(video) = accepted_video(offer, refused).filter(|_| is_webrtc) {
-                streams[video] = Some(handshake::bundled(&audio, &video_mid(sent.zip(received))));
+            let audio = handshake::offer_keying(&mut self.key_generator, ours.as_ref(), has_keys, proto, at)?;
+            if let Some(video) = accepted_video(offer, rejected_stream_mask)
+                && is_webrtc
+            {
+                streams[video] = Some(handshake::bundled_keying(&audio, &video_mid(sent.zip(received))));
             }
             streams[index] = Some(audio);
         }
@@ -82,11 +85,11 @@ impl MediaSecurity {
             bundles: true,
         };
         let session = handshake::of_session(&streams);
-        Some(SdpKeying { session, streams, refused, hides: false, dtls: Some(peer) })
+        Some(SdpKeying { session, streams, rejected_stream_mask, strips_sdes_keys: false, dtls: Some(peer) })
     }
 
     /// The SRTP attributes of the answer to a DTLS-SRTP offer; `None` if another of the party's streams was accepted.
-    pub(super) fn answer_handshake(
+    pub(super) fn dtls_answer_keying(
         &mut self,
         from: MediaSide,
         [sent, received]: [Option<&SessionDescription>; 2],
@@ -98,27 +101,30 @@ impl MediaSecurity {
             offered.is_audio() && !offered.is_rejected() && !answered.is_rejected()
         };
         if let Some((index, (offered, _))) = offer.medias().zip(answer.medias()).enumerate().find(is_accepted) {
-            if !handshake::is_shaken(&offered) {
+            if !handshake::uses_dtls_srtp(&offered) {
                 return None;
             }
-            let before = [sent, received].map(|session| session.and_then(handshake::audio));
-            let (before, has_keys) = (before.each_ref().map(Option::as_ref), self.has_keys(from));
+            let before = [sent, received].map(|session| session.and_then(handshake::dtls_audio_stream));
+            let before = before.each_ref().map(Option::as_ref);
+            let has_keys = self.has_keys(from);
             let at = ports.get(index)?[from.index()];
-            let audio = handshake::answer(&mut self.maker, before, has_keys, &offered, at)?;
-            if let Some((video, offered)) = handshake::video(offer).filter(|_| self.has_video[from.index()]) {
-                streams[video] = offered.attribute("mid").map(|mid| handshake::bundled(&audio, mid));
+            let audio = handshake::answer_keying(&mut self.key_generator, before, has_keys, &offered, at)?;
+            if let Some((video, offered)) = handshake::bundled_video_stream(offer)
+                && self.has_video[from.index()]
+            {
+                streams[video] = offered.attribute("mid").map(|mid| handshake::bundled_keying(&audio, mid));
             }
             streams[index] = Some(audio);
-        } else if !is_shaken(offer) {
+        } else if !uses_dtls_srtp(offer) {
             return None;
         }
-        let is_webrtc = handshake::audio(offer).is_some_and(|audio| handshake::is_webrtc(&audio));
-        let layout = sent.filter(|sent| handshake::audio(sent).is_some()).unwrap_or(offer);
+        let is_webrtc = handshake::dtls_audio_stream(offer).is_some_and(|audio| handshake::is_webrtc(&audio));
+        let layout = sent.filter(|sent| handshake::dtls_audio_stream(sent).is_some()).unwrap_or(offer);
         let dtls = Some(DtlsPeer {
             layout: Some(layout.clone()),
             received: None,
             is_webrtc,
-            bundles: handshake::bundles(offer),
+            bundles: handshake::has_bundle_group(offer),
         });
         Some(SdpKeying { session: handshake::of_session(&streams), streams, dtls, ..SdpKeying::default() })
     }

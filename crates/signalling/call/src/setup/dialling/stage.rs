@@ -20,11 +20,12 @@ use crate::setup::{blocking, lookups, offer, pickup, provisional, write_invite};
 use lookup::Request;
 use primitives::clock::Instant;
 use sip::header::Replaces;
-use sip::{Message, Method, Name};
+use sip::{Message, Method, Name, q850, status};
 use trunk::AttemptFailure;
 
 /// Resource unavailable.
-const NO_RELAY_PORTS_FAILURE: AttemptFailure = AttemptFailure::Response { code: 503, q850: Some(47) };
+const NO_RELAY_PORTS_FAILURE: AttemptFailure =
+    AttemptFailure::with_cause(status::SERVICE_UNAVAILABLE, q850::RESOURCE_UNAVAILABLE);
 /// The share of the media engine's budget above which echo tests are rejected, which leaves the rest to paid calls.
 const ECHO_TEST_MAX_ENGINE_LOAD: f64 = 0.5;
 
@@ -89,14 +90,16 @@ impl FailedAttempt {
     }
 
     /// An attempt that the callee has rejected.
-    fn refused(core: &CommonState, mut outgoing: OutgoingInvite, failure: AttemptFailure) -> Box<Self> {
-        let (message, attempt) = (outgoing.take_refusal(), outgoing.into_attempt());
-        let has_credentials = attempt.egress().is_some_and(|egress| egress.credentials().is_some());
-        let reason = match (failure, core.setup.unfit) {
-            (AttemptFailure::Unfit, Some(unfit)) => unfit.reason(),
-            (AttemptFailure::Response { code: 401 | 407, .. }, _) if !has_credentials => {
-                "challenged but no credentials are configured"
-            }
+    fn from_rejection(core: &CommonState, mut outgoing: OutgoingInvite, failure: AttemptFailure) -> Box<Self> {
+        let message = outgoing.take_refusal();
+        let attempt = outgoing.into_attempt();
+        let has_credentials = attempt.egress_settings().is_some_and(|egress| egress.credentials().is_some());
+        let reason = match (failure, core.setup.media_mismatch) {
+            (AttemptFailure::Unfit, Some(unfit)) => unfit.cdr_reason(),
+            (
+                AttemptFailure::Response { code: status::UNAUTHORIZED | status::PROXY_AUTHENTICATION_REQUIRED, .. },
+                _,
+            ) if !has_credentials => "challenged but no credentials are configured",
             (AttemptFailure::Response { .. }, _) if attempt.plan.target.trunk().is_none() => {
                 "the phone refused the call"
             }
@@ -106,42 +109,48 @@ impl FailedAttempt {
         let is_final = is_blocked && !attempt.flags.is_emergency && attempt.plan.member.is_none();
         let mut failed =
             Self::new(attempt, failure, reason, if is_final { FailoverMode::Never } else { FailoverMode::ByCause });
-        (failed.message, failed.ending.by) = (message, EndedBy::Callee);
+        failed.message = message;
+        failed.ending.by = EndedBy::Callee;
         failed
     }
 }
 
 /// Fails an attempt that has no INVITE outstanding, and releases its channel.
-pub(super) fn abort(
+pub(super) fn abort_attempt(
     core: &mut CommonState,
     attempt: CallAttempt,
     failure: AttemptFailure,
     reason: &str,
     failover: FailoverMode,
 ) -> AttemptProgress {
-    core.resources.forget_acquiring(attempt.number);
-    core.resources.release_egress(&mut core.out, attempt.number);
+    core.resources.cancel_egress_request(attempt.number);
+    core.resources.release_egress(&mut core.effects, attempt.number);
     AttemptProgress::Failed(FailedAttempt::new(attempt, failure, reason, failover))
 }
 
 impl DialStage {
     /// Makes the attempt's next lookup, or else requests its channels and credit.
-    pub(super) fn begin(attempt: CallAttempt, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Self {
+    pub(super) fn begin_attempt(
+        attempt: CallAttempt,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+    ) -> Self {
         let attempt = Box::new(attempt);
-        if let Some(request) = lookups::next_for(core, env, attempt.payer(), &attempt.plan) {
-            let id = core.number();
-            core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
-            core.out.push_back(Effect::Inquire { id, inquiry: Box::new(ExternalQuery::Lookup(request.clone())) });
+        if let Some(request) = lookups::next_request_for_attempt(core, context, attempt.paying_caller(), &attempt.plan)
+        {
+            let id = core.allocate_transaction_number();
+            core.effects.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
+            core.effects.push_back(Effect::Inquire { id, inquiry: Box::new(ExternalQuery::Lookup(request.clone())) });
             return Self::Inquiring {
                 attempt,
-                until: env.now.mono + request.timeout(),
+                until: context.now.mono + request.timeout(),
                 id,
                 request: Box::new(request),
             };
         }
-        core.note(TraceNote::attempt(attempt.number, &attempt.plan));
-        core.reserve(env, &attempt);
-        Self::Acquiring { attempt, until: env.now.mono + env.settings.max_admission_wait }
+        core.add_trace_note(TraceNote::for_attempt(attempt.number, &attempt.plan));
+        core.reserve_for_attempt(context, &attempt);
+        Self::Acquiring { attempt, until: context.now.mono + context.settings.max_admission_wait }
     }
 
     pub(super) fn attempt(&self) -> &CallAttempt {
@@ -163,19 +172,19 @@ impl DialStage {
     }
 
     /// Whether an event is the result of this attempt's request.
-    pub(super) fn awaits(&self, event: &StateMachineEvent) -> bool {
+    pub(super) fn awaits_event(&self, event: &StateMachineEvent) -> bool {
         match (event, self) {
             (StateMachineEvent::EgressAcquired { attempt: number, .. }, Self::Acquiring { attempt, .. }) => {
                 *number == attempt.number
             }
             (StateMachineEvent::Replied(replied, _), Self::Inquiring { id, .. }) => replied == id,
-            (StateMachineEvent::Replied(id, _), Self::Trying(outgoing)) => outgoing.awaits(*id),
+            (StateMachineEvent::Replied(id, _), Self::Trying(outgoing)) => outgoing.has_transaction(*id),
             (StateMachineEvent::Anchored(_), Self::Anchoring { .. }) => true,
-            (_, Self::Adopting(adoption)) => adoption.awaits(event),
+            (_, Self::Adopting(adoption)) => adoption.awaits_event(event),
             (
                 StateMachineEvent::Response { about, .. } | StateMachineEvent::Lost { about, .. },
                 Self::Trying(outgoing),
-            ) => outgoing.awaits(about.client),
+            ) => outgoing.has_transaction(about.client),
             (StateMachineEvent::Request(IncomingRequest { message, .. }), Self::Trying(outgoing))
                 if message.to_tag().is_none() =>
             {
@@ -195,211 +204,244 @@ impl DialStage {
         }
     }
 
+    /// Handles the refusal of the attempt's channel or credit.
+    fn on_egress_refused(
+        attempt: CallAttempt,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+        refused: ChannelRefusal,
+    ) -> AttemptProgress {
+        // The credit may be held for a cancelled leg's late answer, which matters less than this attempt.
+        if matches!(refused, ChannelRefusal::Credit) && core.waive_late_answers() {
+            return AttemptProgress::Pending(Self::begin_attempt(attempt, core, context));
+        }
+        let is_down = matches!(refused, ChannelRefusal::Down);
+        let failover = if is_down { FailoverMode::Deferred } else { FailoverMode::ByCause };
+        let (mut failure, reason) = failure_of(refused);
+        if attempt.is_customer_full(context, refused) {
+            failure = AttemptFailure::CustomerFull;
+        }
+        abort_attempt(core, attempt, failure, reason, failover)
+    }
+
     /// Handles an awaited event or the timeout.
     pub(super) fn on_event(
         self,
         core: &mut CommonState,
-        env: &NodeContextWithTime<'_>,
+        context: &NodeContextWithTime<'_>,
         event: StateMachineEvent,
     ) -> AttemptProgress {
         match (self, event) {
-            (Self::Adopting(adoption), event) => follow_adoption(adoption.on_event(core, env, event), core, env),
+            (Self::Adopting(adoption), event) => {
+                follow_adoption(adoption.on_event(core, context, event), core, context)
+            }
             (Self::Inquiring { mut attempt, request, .. }, event) => {
                 let reply = if let StateMachineEvent::Replied(_, reply) = event { Some(*reply) } else { None };
-                let Err(why) = lookups::conclude_for(core, env, &mut attempt, (&request, reply)) else {
-                    return AttemptProgress::Pending(Self::begin(*attempt, core, env));
+                let Err(why) = lookups::apply_reply_for_attempt(core, context, &mut attempt, (&request, reply)) else {
+                    return AttemptProgress::Pending(Self::begin_attempt(*attempt, core, context));
                 };
                 let failure = AttemptFailure::Response { code: why.code, q850: why.q850.try_into().ok() };
-                abort(core, *attempt, failure, why.reason, FailoverMode::ByCause)
+                abort_attempt(core, *attempt, failure, why.reason, FailoverMode::ByCause)
             }
             (Self::Acquiring { mut attempt, .. }, StateMachineEvent::EgressAcquired { result: Ok(hops), .. }) => {
                 attempt.hops = hops;
-                core.track_attempt(env, &attempt);
-                crate::setup::emergency::prefer_calling_device(env, &mut attempt);
-                prepare(core, env, attempt)
+                core.report_attempt_to_loop_detector(context, &attempt);
+                crate::setup::emergency::prefer_calling_device(context, &mut attempt);
+                prepare_offer(core, context, attempt)
             }
             (Self::Acquiring { attempt, .. }, StateMachineEvent::EgressAcquired { result: Err(refused), .. }) => {
-                // The credit may be held for a cancelled leg's late answer, which matters less than this attempt.
-                if matches!(refused, ChannelRefusal::Credit) && core.waive_late_answers() {
-                    return AttemptProgress::Pending(Self::begin(*attempt, core, env));
-                }
-                let is_down = matches!(refused, ChannelRefusal::Down);
-                let failover = if is_down { FailoverMode::Deferred } else { FailoverMode::ByCause };
-                let (mut failure, reason) = failure_of(refused);
-                if attempt.is_customer_full(env, refused) {
-                    failure = AttemptFailure::CustomerFull;
-                }
-                abort(core, *attempt, failure, reason, failover)
+                Self::on_egress_refused(*attempt, core, context, refused)
             }
             (Self::Acquiring { attempt, .. }, _) => {
-                abort(core, *attempt, AttemptFailure::Transport, "trunk did not answer", FailoverMode::ByCause)
+                abort_attempt(core, *attempt, AttemptFailure::Transport, "trunk did not answer", FailoverMode::ByCause)
             }
             (Self::Anchoring { attempt, .. }, StateMachineEvent::Timer) => {
-                abort(core, *attempt, NO_RELAY_PORTS_FAILURE, "relay did not answer", FailoverMode::Never)
+                abort_attempt(core, *attempt, NO_RELAY_PORTS_FAILURE, "relay did not answer", FailoverMode::Never)
             }
             // If new ports were refused, those of the previous attempt are used.
-            (Self::Anchoring { attempt, .. }, _) if core.resources.is_anchored() => send(core, env, *attempt),
+            (Self::Anchoring { attempt, .. }, _) if core.resources.has_relay_ports() => {
+                send_invite(core, context, *attempt)
+            }
             // Audio usually comes first, and a stream without ports is rejected in the SDP.
             (Self::Anchoring { attempt, mut ports, .. }, _) if attempt.flags.is_emergency && ports.len() > 1 => {
                 ports.pop();
-                request_ports(core, env, attempt, ports)
+                request_ports(core, context, attempt, ports)
             }
             (Self::Anchoring { attempt, .. }, _) => {
-                abort(core, *attempt, NO_RELAY_PORTS_FAILURE, CDR_REASON_NO_MEDIA_PORT, FailoverMode::Never)
+                abort_attempt(core, *attempt, NO_RELAY_PORTS_FAILURE, CDR_REASON_NO_MEDIA_PORT, FailoverMode::Never)
             }
             (Self::Trying(outgoing), StateMachineEvent::Request(request))
                 if request.message.method() == Method::Update =>
             {
-                answer_update(core, env, outgoing, &request)
+                answer_update(core, context, outgoing, &request)
             }
-            (Self::Trying(outgoing), StateMachineEvent::Request(request)) => pick_up(core, env, outgoing, &request),
+            (Self::Trying(outgoing), StateMachineEvent::Request(request)) => pick_up(core, context, outgoing, &request),
             (Self::Trying(mut outgoing), StateMachineEvent::Response { about, message }) => {
                 let message =
                     trunk_rules::received_response(core, outgoing.attempt(), &message).map_or(message, Box::new);
-                let action = outgoing.on_response(core, env, about.client, &message);
-                follow(core, env, outgoing, action, Some(message))
+                let action = outgoing.on_response(core, context, about.client, &message);
+                execute_invite_action(core, context, outgoing, action, Some(message))
             }
             (Self::Trying(mut outgoing), event) => {
                 let action = if let StateMachineEvent::Lost { about, loss } = event {
-                    outgoing.on_lost(core, env, about.client, loss)
+                    outgoing.on_lost(core, context, about.client, loss)
                 } else if let StateMachineEvent::Replied(id, reply) = event
                     && let ExternalQueryReply::Woken(hop) = *reply
                 {
-                    outgoing.on_woken(id, *hop)
+                    outgoing.on_app_woken(id, *hop)
                 } else {
-                    outgoing.on_timer(core, env)
+                    outgoing.on_timer(core, context)
                 };
-                follow(core, env, outgoing, action, None)
+                execute_invite_action(core, context, outgoing, action, None)
             }
         }
     }
 }
 
 /// Continues an attempt that has its channel and hops.
-pub(super) fn prepare(
+pub(super) fn prepare_offer(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     mut attempt: Box<CallAttempt>,
 ) -> AttemptProgress {
-    write_invite::prepare(core, env, &mut attempt);
-    match offer::prepare(core, env, &mut attempt) {
-        Some(ports) => request_ports(core, env, attempt, ports),
-        None => send(core, env, *attempt),
+    write_invite::prepare_attempt(core, context, &mut attempt);
+    match offer::prepare_media(core, context, &mut attempt) {
+        Some(ports) => request_ports(core, context, attempt, ports),
+        None => send_invite(core, context, *attempt),
     }
 }
 
 fn request_ports(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     attempt: Box<CallAttempt>,
     ports: RelayPortRequests,
 ) -> AttemptProgress {
     // The members of a group share their ports.
-    if !(attempt.is_parallel && core.resources.is_anchoring()) {
-        core.resources.anchor(&mut core.out, ports.clone());
+    if !(attempt.is_parallel && core.resources.awaits_relay_ports()) {
+        core.resources.request_relay_ports(&mut core.effects, ports.clone());
     }
-    AttemptProgress::Pending(DialStage::Anchoring { attempt, until: env.now.mono + env.settings.max_wait, ports })
+    AttemptProgress::Pending(DialStage::Anchoring {
+        attempt,
+        until: context.now.mono + context.settings.max_wait,
+        ports,
+    })
 }
 
 fn answer_update(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     mut outgoing: Box<OutgoingInvite>,
     request: &IncomingRequest,
 ) -> AttemptProgress {
-    let invite = core.paths[request.path].invite;
-    let is_ringing = core.tx.client(invite).is_some_and(|it| it.purpose == RequestPurpose::Setup && it.is_needed());
-    match outgoing.turn(invite) {
+    let invite = core.leg_pairs[request.path].invite;
+    let is_ringing = core
+        .transactions
+        .client_by_id(invite)
+        .is_some_and(|it| it.purpose == RequestPurpose::Setup && it.awaits_final_response());
+    match outgoing.select_branch(invite) {
         Some(attempt) if is_ringing => {
-            if offers::admit(core, env, request) {
-                match fork::answer_update(core, env, attempt, request) {
-                    Ok(()) => return AttemptProgress::Rings(DialStage::Trying(outgoing), 183),
-                    Err(error) => core.refuse_description(env, request.server, error),
+            if offers::begin_exchange(core, context, request) {
+                match fork::answer_update(core, context, attempt, request) {
+                    Ok(()) => return AttemptProgress::Rings(DialStage::Trying(outgoing), status::SESSION_PROGRESS),
+                    Err(error) => core.reject_unacceptable_sdp(context, request.server, error),
                 }
             }
         }
-        Some(_) | None => core.refuse(env, request.server, 481),
+        Some(_) | None => core.respond_with_status(context, request.server, status::CALL_DOES_NOT_EXIST),
     }
     AttemptProgress::Pending(DialStage::Trying(outgoing))
 }
 
 fn pick_up(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     outgoing: Box<OutgoingInvite>,
     request: &IncomingRequest,
 ) -> AttemptProgress {
-    let Some(answer) = pickup::answer(core, env, outgoing.attempt(), request) else {
-        core.refuse(env, request.server, 488);
+    let Some(answer) = pickup::answer_attempt(core, context, outgoing.attempt(), request) else {
+        core.respond_with_status(context, request.server, status::NOT_ACCEPTABLE_HERE);
         return AttemptProgress::Pending(DialStage::Trying(outgoing));
     };
-    outgoing.picked_up(core, env);
+    outgoing.on_picked_up(core, context);
     AttemptProgress::Answered(answer)
 }
 
 fn follow_adoption(
     adopted: CalleeAdoptionResult,
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
 ) -> AttemptProgress {
     match adopted {
         CalleeAdoptionResult::Pending(adoption) => AttemptProgress::Pending(DialStage::Adopting(adoption)),
         CalleeAdoptionResult::Yes(answer) => AttemptProgress::Answered(answer),
-        CalleeAdoptionResult::No(attempt) => send(core, env, *attempt),
+        CalleeAdoptionResult::No(attempt) => send_invite(core, context, *attempt),
     }
 }
 
 /// Sends the attempt's INVITE to its first hop. A local party answers at once instead.
-fn send(core: &mut CommonState, env: &NodeContextWithTime<'_>, mut attempt: CallAttempt) -> AttemptProgress {
+fn send_invite(core: &mut CommonState, context: &NodeContextWithTime<'_>, mut attempt: CallAttempt) -> AttemptProgress {
     if TakeoverCalleeAdoption::is_due(core, &attempt) {
-        return follow_adoption(TakeoverCalleeAdoption::begin(core, env, attempt), core, env);
+        return follow_adoption(TakeoverCalleeAdoption::begin_adoption(core, context, attempt), core, context);
     }
-    core.out.push_back(Effect::Checkpoint(CheckpointKind::Inviting));
+    core.effects.push_back(Effect::Checkpoint(CheckpointKind::Inviting));
     let is_local = attempt.plan.target.is_local_party();
     if is_local && attempt.plan.target.trunk().is_some_and(|trunk| trunk.is_echo()) {
         // The report would show the network and the number of a party that is not the account's.
         if attempt.requester.is_some() {
-            let failure = AttemptFailure::Response { code: 403, q850: Some(21) };
-            return abort(core, attempt, failure, "no transfer to the echo test", FailoverMode::Never);
+            let failure = AttemptFailure::with_cause(status::FORBIDDEN, q850::CALL_REJECTED);
+            return abort_attempt(core, attempt, failure, "no transfer to the echo test", FailoverMode::Never);
         }
-        if env.settings.engine_budget.is_spent()
-            || env.settings.engine_budget.utilisation() >= ECHO_TEST_MAX_ENGINE_LOAD
+        if context.settings.engine_budget.is_spent()
+            || context.settings.engine_budget.utilisation() >= ECHO_TEST_MAX_ENGINE_LOAD
         {
-            return abort(core, attempt, NO_RELAY_PORTS_FAILURE, "no capacity for an echo test", FailoverMode::Never);
+            return abort_attempt(
+                core,
+                attempt,
+                NO_RELAY_PORTS_FAILURE,
+                "no capacity for an echo test",
+                FailoverMode::Never,
+            );
         }
     }
     let is_room =
         is_local && attempt.plan.target.trunk().is_some_and(|it| it.name.starts_with(schema::Trunk::ROOM_PREFIX));
-    if is_room && env.settings.engine_budget.is_spent() {
-        return abort(core, attempt, NO_RELAY_PORTS_FAILURE, "no capacity for a conference", FailoverMode::ByCause);
+    if is_room && context.settings.engine_budget.is_spent() {
+        return abort_attempt(
+            core,
+            attempt,
+            NO_RELAY_PORTS_FAILURE,
+            "no capacity for a conference",
+            FailoverMode::ByCause,
+        );
     }
     let sent = if is_local {
-        offer::write(core, env, &mut attempt)
+        offer::write_offer(core, context, &mut attempt)
     } else {
-        write_invite::invite(core, env, &mut attempt).map(|()| None)
+        write_invite::send_or_wake(core, context, &mut attempt).map(|()| None)
     };
     match sent {
         Ok(offer) if is_local => {
             core.count_attempt(&mut attempt);
-            let failure = AttemptFailure::Response { code: 488, q850: None };
-            let answer = AnsweredAttempt::of_local_party(core, env, &attempt, offer);
+            let failure = AttemptFailure::Response { code: status::NOT_ACCEPTABLE_HERE, q850: None };
+            let answer = AnsweredAttempt::of_local_party(core, context, &attempt, offer);
             answer.map_or_else(
-                || abort(core, attempt, failure, failure.reject().reason, FailoverMode::ByCause),
+                || abort_attempt(core, attempt, failure, failure.reject().reason, FailoverMode::ByCause),
                 AttemptProgress::Answered,
             )
         }
-        Ok(_) => AttemptProgress::Pending(DialStage::Trying(Box::new(OutgoingInvite::new(core, env, attempt)))),
+        Ok(_) => AttemptProgress::Pending(DialStage::Trying(Box::new(OutgoingInvite::new(core, context, attempt)))),
         Err(AttemptFailure::Response { code, .. }) => {
-            let reason = core.setup.unfit.map_or("offer cannot be passed on", MediaMismatch::reason);
-            abort(core, attempt, AttemptFailure::Response { code, q850: Some(0) }, reason, FailoverMode::Never)
+            let reason = core.setup.media_mismatch.map_or("offer cannot be passed on", MediaMismatch::cdr_reason);
+            abort_attempt(core, attempt, AttemptFailure::Response { code, q850: Some(0) }, reason, FailoverMode::Never)
         }
         Err(failure) => {
-            let unfit = core.setup.unfit.filter(|unfit| *unfit == MediaMismatch::NoBudget);
-            abort(
+            let unfit = core.setup.media_mismatch.filter(|unfit| *unfit == MediaMismatch::NoBudget);
+            abort_attempt(
                 core,
                 attempt,
                 failure,
-                unfit.map_or(failure.reject().reason, MediaMismatch::reason),
+                unfit.map_or(failure.reject().reason, MediaMismatch::cdr_reason),
                 FailoverMode::ByCause,
             )
         }
@@ -407,9 +449,9 @@ fn send(core: &mut CommonState, env: &NodeContextWithTime<'_>, mut attempt: Call
 }
 
 /// Executes the action that follows from a timeout, or from the response `message`.
-fn follow(
+fn execute_invite_action(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     mut outgoing: Box<OutgoingInvite>,
     action: AttemptAction,
     message: Option<Box<Message>>,
@@ -419,39 +461,51 @@ fn follow(
         AttemptAction::Wait => AttemptProgress::Pending(DialStage::Trying(outgoing)),
         AttemptAction::Rings => {
             let attempt = outgoing.attempt();
-            if matches!(code, 180 | 183) && attempt.ringing.is_none() {
-                let delay = env.now.mono.since(attempt.since);
-                core.track_stage(env, attempt.number, proto::AttemptStage::Ringing);
-                core.out.push_back(Effect::Event(Count::Rang { trunk: attempt.metric(), delay }));
-                outgoing.rings(env.now);
+            if matches!(code, status::RINGING | status::SESSION_PROGRESS) && attempt.ringing.is_none() {
+                let delay = context.now.mono.since(attempt.since);
+                core.report_stage_to_loop_detector(context, attempt.number, proto::AttemptStage::Ringing);
+                core.effects.push_back(Effect::Event(Count::Rang { trunk: attempt.trunk_metric_label(), delay }));
+                outgoing.note_ringing(context.now);
             }
-            message.iter().for_each(|message| provisional::receive(core, env, outgoing.attempt(), message));
+            message
+                .iter()
+                .for_each(|message| provisional::forward_to_caller(core, context, outgoing.attempt(), message));
             AttemptProgress::Rings(DialStage::Trying(outgoing), code)
         }
         AttemptAction::Answered => {
             let attempt = Box::new(outgoing.into_attempt());
-            let Some(path) = message.as_ref().and_then(|message| fork::confirm(core, env, &attempt, message)) else {
-                core.record_unusable_answer(env, &attempt, true);
-                let failure = AttemptFailure::Response { code: 502, q850: Some(111) };
-                return abort(core, *attempt, failure, "answer forms no dialog", FailoverMode::ByCause);
+            let Some(path) =
+                message.as_ref().and_then(|message| fork::confirm_dialog(core, context, &attempt, message))
+            else {
+                core.record_unusable_answer(context, &attempt, true);
+                let failure = AttemptFailure::with_cause(status::BAD_GATEWAY, q850::PROTOCOL_ERROR);
+                return abort_attempt(core, *attempt, failure, "answer forms no dialog", FailoverMode::ByCause);
             };
-            let sdp = message.as_ref().and_then(|message| core.paths[path].sdp_after(message));
+            let sdp = message.as_ref().and_then(|message| core.leg_pairs[path].callee_sdp_after_response(message));
             AttemptProgress::Answered(AnsweredAttempt { attempt, path, sdp, message })
         }
         AttemptAction::Again => {
-            core.out.push_back(Effect::Checkpoint(CheckpointKind::Inviting));
-            let Err(failure) = outgoing.again(core, env) else {
+            core.effects.push_back(Effect::Checkpoint(CheckpointKind::Inviting));
+            let Err(failure) = outgoing.resend_invite(core, context) else {
                 return AttemptProgress::Pending(DialStage::Trying(outgoing));
             };
-            outgoing.give_up(core, env, None);
-            abort(core, outgoing.into_attempt(), failure, failure.reject().reason, FailoverMode::ByCause)
+            outgoing.abandon_all_invites(core, context, None);
+            abort_attempt(core, outgoing.into_attempt(), failure, failure.reject().reason, FailoverMode::ByCause)
         }
         AttemptAction::Redirected => {
             // This is the result if no further attempt is allowed.
-            let failure = AttemptFailure::Response { code: 482, q850: Some(25) };
-            abort(core, outgoing.into_attempt(), failure, "too many redirections", FailoverMode::Redirected(code))
+            let failure = AttemptFailure::with_cause(status::LOOP_DETECTED, q850::EXCHANGE_ROUTING_ERROR);
+            abort_attempt(
+                core,
+                outgoing.into_attempt(),
+                failure,
+                "too many redirections",
+                FailoverMode::Redirected(code),
+            )
         }
-        AttemptAction::Refused(failure) => AttemptProgress::Failed(FailedAttempt::refused(core, *outgoing, failure)),
+        AttemptAction::Refused(failure) => {
+            AttemptProgress::Failed(FailedAttempt::from_rejection(core, *outgoing, failure))
+        }
         AttemptAction::Failed(failure, reason) => {
             AttemptProgress::Failed(FailedAttempt::new(outgoing.into_attempt(), failure, reason, FailoverMode::ByCause))
         }

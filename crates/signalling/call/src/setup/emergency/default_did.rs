@@ -12,23 +12,24 @@ type EmergencyCallbackCandidate<'v> = (&'v Number, Option<&'v Location>);
 
 /// Chooses a DID of the caller's account, with its location if it leads to the caller. `own` is the location of the
 /// calling user or trunk.
-pub(super) fn choose<'v>(
+pub(super) fn choose_did<'v>(
     view: &'v View,
     source: &TrunkOrUser,
     own: Option<&Location>,
     of_account: Option<&Location>,
 ) -> Option<(E164, Option<&'v Location>)> {
-    let (account, here) = (source.origin().account()?, source.destination());
+    let account = source.to_routing_origin().account()?;
+    let here = source.to_did_destination();
     let numbers = view.tables().numbers();
     let unowned = numbers.find(IndexTerm::LeadsTo(&here)).filter(|did| did.account.is_none() && did.to == here);
     let mut dids: Vec<EmergencyCallbackCandidate<'_>> = numbers
         .find(IndexTerm::Account(account))
         .chain(unowned)
-        .filter(|did| did.status.is_active() && !did.open_length && distance(view, did, &here).is_some())
-        .map(|did| (&**did, address(view, did).or(of_account)))
+        .filter(|did| did.status.is_active() && !did.open_length && distance_to_caller(view, did, &here).is_some())
+        .map(|did| (&**did, did_location(view, did).or(of_account)))
         .collect();
     // A DID's own location may name another user's floor or room.
-    dids.sort_by_cached_key(|(did, _)| (distance(view, did, &here), did.location.is_some()));
+    dids.sort_by_cached_key(|(did, _)| (distance_to_caller(view, did, &here), did.location.is_some()));
     // A trusted trunk may be a network, whose DIDs belong to unrelated subscribers.
     let needs_address = dids.len() > 1 && source.trunk().is_some_and(|trunk| trunk.is_trusted());
     let direct = dids.partition_point(|(did, _)| did.to == here);
@@ -49,7 +50,7 @@ fn first_at(dids: &[EmergencyCallbackCandidate<'_>], caller: Option<&Location>, 
 }
 
 /// Ranks how directly a call to `did` reaches the caller, which is `here`; `None` if no person would answer it.
-fn distance(view: &View, did: &Number, here: &Destination) -> Option<u8> {
+fn distance_to_caller(view: &View, did: &Number, here: &Destination) -> Option<u8> {
     let is_member = |group: &str| view.tables().groups().get(group).is_some_and(|row| row.members.contains(here));
     match &did.to {
         to if to == here => Some(0),
@@ -65,7 +66,7 @@ fn distance(view: &View, did: &Number, here: &Destination) -> Option<u8> {
 }
 
 /// The location of a DID, or else of the user or trunk to which it leads.
-fn address<'v>(view: &'v View, did: &'v Number) -> Option<&'v Location> {
+fn did_location<'v>(view: &'v View, did: &'v Number) -> Option<&'v Location> {
     let user = if let Destination::User(name) = &did.to { view.user(name) } else { None };
     let trunk = if let Destination::Trunk(name) = &did.to { view.trunk(name) } else { None };
     did.location.as_deref().or_else(|| user?.location.as_deref()).or_else(|| trunk?.location.as_deref())

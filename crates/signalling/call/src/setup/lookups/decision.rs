@@ -10,10 +10,10 @@ use crate::record::Findings;
 use lookup::{Answer, Failure, Outcome, Request};
 use schema::{E164, LookupFallback};
 
-fn describe_call<'a>(env: &'a NodeContextWithTime<'_>, caller: &'a Caller, called: E164) -> UndecidedCall<'a> {
+fn describe_call<'a>(context: &'a NodeContextWithTime<'_>, caller: &'a Caller, called: E164) -> UndecidedCall<'a> {
     UndecidedCall {
-        view: env.view,
-        origin: caller.source.origin(),
+        view: context.view,
+        origin: caller.source.to_routing_origin(),
         called,
         identity: &caller.identity,
         at: caller.started,
@@ -23,7 +23,7 @@ fn describe_call<'a>(env: &'a NodeContextWithTime<'_>, caller: &'a Caller, calle
 /// The next request for a decision, unless the call has one or every lookup that could give one has been made.
 pub(super) fn next_request(
     core: &CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     caller: &Caller,
     called: E164,
     known: &Findings,
@@ -31,7 +31,7 @@ pub(super) fn next_request(
     if known.decision.is_some() {
         return None;
     }
-    let call = describe_call(env, caller, called);
+    let call = describe_call(context, caller, called);
     let row = call.list_lookups().find(|row| !is_made(known, row))?;
     let mut headers = Vec::new();
     if let Some(invite) = core.setup.invite.as_deref() {
@@ -48,16 +48,16 @@ pub(super) fn next_request(
 ///
 /// # Errors
 /// Returns the rejection if the service rejects the call, or has failed and is configured to reject it then.
-pub(super) fn conclude(
+pub(super) fn store_outcome(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     caller: &mut Caller,
     request: &Request,
     outcome: Outcome,
 ) -> Result<(), LookupRejection> {
     let row = &request.lookup;
     let mut record = |caller: &mut Caller, outcome: &str, text: &str| {
-        core.note(TraceNote::Found { what: format!("lookup {}: {text}", row.name).into() });
+        core.add_trace_note(TraceNote::Found { what: format!("lookup {}: {text}", row.name).into() });
         add_outcome(caller.findings.get_or_insert_default(), row, outcome);
     };
     let failure: Failure = match outcome {
@@ -72,10 +72,10 @@ pub(super) fn conclude(
                 let q850 = trunk::cause::q850_of_sip(code).into();
                 return Err(LookupRejection { code, q850, reason: "rejected by a lookup" });
             }
-            match describe_call(env, caller, request.called).accept(row, &reply) {
+            match describe_call(context, caller, request.called).accept_decision(row, &reply) {
                 Ok(accepted) => {
                     let outcome = format!("answered{}", decision::list_changes(&reply, &accepted));
-                    record(caller, &outcome, &format!("answered, {}", decision::describe(&accepted)));
+                    record(caller, &outcome, &format!("answered, {}", decision::describe_decision(&accepted)));
                     caller.findings.get_or_insert_default().decision = Some(Box::new(accepted));
                     caller.present_decided_number();
                     return Ok(());

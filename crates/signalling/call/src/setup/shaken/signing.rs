@@ -2,12 +2,12 @@
 //! (RFC 8224 §6.1). It reads the finished message, so no rule can invalidate a signature.
 
 use super::signed_numbers::{ShakenReceivedNumbers, ShakenSentNumbers, digits};
-use super::{policy, record_header, record_of, report};
+use super::{record_header, record_of, report_result, stir_policy};
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
-use crate::identity::asserted::{CopiedInviteDetails, escaped, name_before};
+use crate::identity::asserted::{CopiedInviteDetails, escape_user_part, format_display_name};
 use crate::identity::source::TrunkOrUser;
 use crate::record::StirRecord;
 use crate::setup::lookups;
@@ -15,7 +15,7 @@ use bytes::Bytes;
 use jiff::fmt::rfc2822::DateTimePrinter;
 use primitives::clock::Wall;
 use schema::{Attestation, E164, Stir, Verification};
-use sip::{Message, MessageBuilder, Name};
+use sip::{Message, MessageBuilder, Name, status};
 use std::sync::Arc;
 use stir::{Passport, PassportSigningKey, Passports};
 use trunk::{AttemptFailure, translate};
@@ -25,38 +25,43 @@ use trunk::{AttemptFailure, translate};
 ///
 /// # Errors
 /// Fails the attempt if the INVITE is too large to be read. An emergency call is then sent as it is.
-pub(crate) fn sign(
+pub(crate) fn sign_invite(
     core: &mut CommonState,
-    env: &NodeContextWithTime<'_>,
+    context: &NodeContextWithTime<'_>,
     caller: &Caller,
     details: &CopiedInviteDetails<'_>,
     attempt: &mut CallAttempt,
     bytes: Bytes,
 ) -> Result<Bytes, AttemptFailure> {
     let Some(trunk) = attempt.plan.target.trunk() else { return Ok(bytes) };
-    let (policy, looked_up) = (trunk.stir(), lookups::signatures(core, caller, &attempt.plan));
+    let policy = trunk.stir();
+    let looked_up = lookups::looked_up_signatures(core, caller, &attempt.plan);
     if policy.sign.is_none() && !details.is_signed && looked_up.is_empty() {
         return Ok(bytes);
     }
     let looked_up = looked_up.to_vec();
     let Ok(invite) = Message::parse(bytes.clone()) else {
-        let is_emergency = caller.emergency || attempt.flags.is_emergency;
-        return if is_emergency { Ok(bytes) } else { Err(AttemptFailure::Response { code: 513, q850: None }) };
+        let is_emergency = caller.is_emergency || attempt.flags.is_emergency;
+        return if is_emergency {
+            Ok(bytes)
+        } else {
+            Err(AttemptFailure::Response { code: status::MESSAGE_TOO_LARGE, q850: None })
+        };
     };
-    let mut sent = ShakenSentNumbers::of(env, caller, attempt, &invite);
-    if caller.hidden && !trunk.is_trusted() {
+    let mut sent = ShakenSentNumbers::from_invite(context, caller, attempt, &invite);
+    if caller.requests_privacy && !trunk.is_trusted() {
         // A signature would reveal the withheld number.
         sent.orig.clear();
     }
-    let leg = SigningContext { env, caller, attempt: &*attempt, policy, invite: &invite, sent };
+    let leg = SigningContext { context, caller, attempt: &*attempt, policy, invite: &invite, sent };
     let carried = Passports::parse(invite.values(Name::Identity));
     let changes = leg
-        .carry(core, &carried)
-        .or_else(|| leg.adopt(core, &looked_up))
-        .or_else(|| leg.attest(core))
-        .unwrap_or_else(|| leg.unsigned(&carried));
-    let bytes = changes.apply(&invite).unwrap_or(bytes);
-    attempt.signed = changes.record.map(Box::new);
+        .keep_received_signature(core, &carried)
+        .or_else(|| leg.adopt_looked_up_signature(core, &looked_up))
+        .or_else(|| leg.sign_with_own_key(core))
+        .unwrap_or_else(|| leg.remove_outdated_signature(&carried));
+    let bytes = changes.apply_to_invite(&invite).unwrap_or(bytes);
+    attempt.stir_record = changes.record.map(Box::new);
     Ok(bytes)
 }
 
@@ -72,7 +77,7 @@ struct ShakenHeaderChanges {
 
 impl ShakenHeaderChanges {
     /// `None` if nothing changes.
-    fn apply(&self, invite: &Message) -> Option<Bytes> {
+    fn apply_to_invite(&self, invite: &Message) -> Option<Bytes> {
         let date = self.date.and_then(write_date);
         let headers = [
             (Name::To, self.to.as_ref().map(std::slice::from_ref)),
@@ -98,7 +103,7 @@ fn write_date(time: Wall) -> Option<String> {
 
 /// An attempt with its finished INVITE.
 struct SigningContext<'a> {
-    env: &'a NodeContextWithTime<'a>,
+    context: &'a NodeContextWithTime<'a>,
     caller: &'a Caller,
     attempt: &'a CallAttempt,
     /// That of the attempt's trunk.
@@ -109,93 +114,100 @@ struct SigningContext<'a> {
 
 impl SigningContext<'_> {
     /// Keeps the signature from the caller or a redirection, if it is for the caller ID that is sent.
-    fn carry(&self, core: &mut CommonState, carried: &Passports<'_>) -> Option<ShakenHeaderChanges> {
+    fn keep_received_signature(&self, core: &mut CommonState, carried: &Passports<'_>) -> Option<ShakenHeaderChanges> {
         let ShakenSentNumbers { orig, dest, .. } = &self.sent;
         let shaken = carried.shaken_for(orig).next()?;
         let is_callers =
             core.setup.invite.iter().flat_map(|it| it.values(Name::Identity)).any(|it| it == shaken.identity());
         let newest = carried.diversions_for(orig).chain([shaken]).map(Passport::issued).max();
-        let newest = newest.min(Some(self.env.now.wall));
+        let newest = newest.min(Some(self.context.now.wall));
         let mut changes = ShakenHeaderChanges {
             identities: None,
-            date: newest.filter(|_| !is_callers || !self.invite.has(Name::Date)),
-            to: self.signed_to(core, carried),
+            date: if is_callers && self.invite.has(Name::Date) { None } else { newest },
+            to: self.signed_to_header(core, carried),
             record: (!is_callers).then(|| record_of(shaken, carried, orig)),
         };
         if self.policy.sign.is_some()
-            && let Some(from) = self.forwarder(core, carried)
-            && let Some(key) = self.key(core)
+            && let Some(from) = self.forwarding_number(core, carried)
+            && let Some(key) = self.signing_key(core)
         {
-            let div = key.div(orig, dest, self.env.now.wall, from);
-            self.report(core, "div", format!("signed as forwarded by +{from}"));
+            let div = key.div(orig, dest, self.context.now.wall, from);
+            self.report_result(core, "div", format!("signed as forwarded by +{from}"));
             let record = changes.record.get_or_insert_with(|| self.caller.stir.as_deref().cloned().unwrap_or_default());
             record_header(record, &div);
             changes.identities = Some(self.invite.values(Name::Identity).map(str::to_owned).chain([div]).collect());
-            changes.date = Some(self.env.now.wall);
+            changes.date = Some(self.context.now.wall);
         }
         Some(changes)
     }
 
     /// Uses the Identity headers from a lookup, if they are for the numbers that are sent.
-    fn adopt(&self, core: &CommonState, identities: &[String]) -> Option<ShakenHeaderChanges> {
+    fn adopt_looked_up_signature(&self, core: &CommonState, identities: &[String]) -> Option<ShakenHeaderChanges> {
         let ShakenSentNumbers { orig, dest, routed, .. } = &self.sent;
         let passports = Passports::parse(identities.iter().map(String::as_str));
         let shaken = passports.shaken_for(orig).find(|it| it.calls(&[dest.as_str(), routed.as_str()]))?;
         Some(ShakenHeaderChanges {
-            identities: Some(self.with_other_types(identities.to_vec())),
+            identities: Some(self.with_other_passport_types(identities.to_vec())),
             date: Some(shaken.issued()),
-            to: self.signed_to(core, &passports),
+            to: self.signed_to_header(core, &passports),
             record: Some(record_of(shaken, &passports, orig)),
         })
     }
 
     /// Signs with our key.
-    fn attest(&self, core: &mut CommonState) -> Option<ShakenHeaderChanges> {
-        let (key, attestation, now) = (self.key(core)?, self.attestation().as_str(), self.env.now.wall);
+    fn sign_with_own_key(&self, core: &mut CommonState) -> Option<ShakenHeaderChanges> {
+        let key = self.signing_key(core)?;
+        let attestation = self.supported_attestation().as_str();
+        let now = self.context.now.wall;
         // All attempts have the same one, also after a takeover.
         let origid = stir::origid(&format!("{} {}", core.id, self.caller.call_id));
         let identity = key.shaken(&self.sent.orig, &self.sent.dest, now, attestation, &origid);
-        self.report(core, attestation, format!("signed with attestation {attestation}, origid {origid}"));
-        let identities = Some(self.with_other_types(vec![identity.clone()]));
-        let (attestation, x5u) = (attestation.into(), key.url().into());
+        self.report_result(core, attestation, format!("signed with attestation {attestation}, origid {origid}"));
+        let identities = Some(self.with_other_passport_types(vec![identity.clone()]));
+        let attestation = attestation.into();
+        let x5u = key.url().into();
         let record = Some(StirRecord { attestation, origid, x5u, identity, verstat: String::new() });
         Some(ShakenHeaderChanges { identities, date: Some(now), to: None, record })
     }
 
     /// Removes a signature whose number a rule has replaced, because it would fail verification.
-    fn unsigned(&self, carried: &Passports<'_>) -> ShakenHeaderChanges {
+    fn remove_outdated_signature(&self, carried: &Passports<'_>) -> ShakenHeaderChanges {
         let is_signed = |number: &str| carried.shaken_for(digits(number)).next().is_some();
         let identity = &self.caller.identity;
         let is_replaced = identity.asserted.iter().chain(&identity.from).any(|number| is_signed(number))
             && !self.sent.callers.iter().any(|number| is_signed(&number.to_string()));
         ShakenHeaderChanges {
-            identities: is_replaced.then(|| self.with_other_types(Vec::new())),
+            identities: is_replaced.then(|| self.with_other_passport_types(Vec::new())),
             ..ShakenHeaderChanges::default()
         }
     }
 
     /// Appends the INVITE's PASSporTs of other types. Its remaining ones are dropped, as a verifier may read only one.
-    fn with_other_types(&self, mut identities: Vec<String>) -> Vec<String> {
+    fn with_other_passport_types(&self, mut identities: Vec<String>) -> Vec<String> {
         identities.extend(self.invite.values(Name::Identity).filter(|it| stir::is_other_type(it)).map(str::to_owned));
         identities
     }
 
     /// The key to sign with. If the trunk names one and the call cannot be signed, the reason is reported.
-    fn key(&self, core: &mut CommonState) -> Option<Arc<PassportSigningKey>> {
+    fn signing_key(&self, core: &mut CommonState) -> Option<Arc<PassportSigningKey>> {
         let name = self.policy.sign.as_deref()?;
         if self.sent.orig.is_empty() || self.sent.dest.is_empty() {
-            self.report(core, "no_number", "not signed: the caller or callee has no phone number to sign".into());
+            self.report_result(
+                core,
+                "no_number",
+                "not signed: the caller or callee has no phone number to sign".into(),
+            );
             return None;
         }
-        let key = self.env.settings.stir.key(name);
+        let key = self.context.settings.stir.key(name);
         if key.is_none() {
-            self.report(core, "no_key", format!("not signed: node.toml has no key `{name}` in [stir]"));
+            self.report_result(core, "no_key", format!("not signed: node.toml has no key `{name}` in [stir]"));
         }
         key
     }
 
     /// A To with the number that the call was signed for, if it now has another one.
-    fn signed_to(&self, core: &CommonState, passports: &Passports<'_>) -> Option<String> {
+    fn signed_to_header(&self, core: &CommonState, passports: &Passports<'_>) -> Option<String> {
         let is_signed = |number: &str| passports.shaken_for(&self.sent.orig).any(|shaken| shaken.calls(&[number]));
         // A PBX may find its DID by To.
         let uses_stir = self.policy.sign.is_some() || self.policy.verify != Verification::Off;
@@ -203,53 +215,65 @@ impl SigningContext<'_> {
             return None;
         }
         // Only a number of this call qualifies, or a signature copied from another call would appear to be forwarded.
-        let received = ShakenReceivedNumbers::of(core, self.env, self.caller);
-        let mut known = received.to().into_iter().chain(received.called()).chain([self.sent.routed.as_str()]);
+        let received = ShakenReceivedNumbers::from_caller(core, self.context, self.caller);
+        let mut known = received
+            .to_header_number_forms()
+            .into_iter()
+            .chain(received.called_number_forms())
+            .chain([self.sent.routed.as_str()]);
         let signed = known.find(|number| number.len() >= translate::MIN_INTERNATIONAL_DIGITS && is_signed(number))?;
         let mut signed = format!("+{signed}");
         if signed.parse::<E164>().is_ok() {
-            signed =
-                translate::egress(&signed, "", &self.env.view.notation(self.attempt.plan.target.as_origin()), false);
+            signed = translate::egress(
+                &signed,
+                "",
+                &self.context.view.notation(self.attempt.plan.target.as_origin()),
+                false,
+            );
         }
         let to = self.invite.to()?;
         let (scheme, rest) = to.uri.split_once(':')?;
         let (user, rest) = rest.split_at(rest.find([';', '@'])?);
-        let (name, parameters) = (name_before(to.display), to.params.as_str());
+        let name = format_display_name(to.display);
+        let parameters = to.params.as_str();
         // A number that a rule for To has written stays.
-        (*user == *escaped(&self.attempt.called_out))
-            .then(|| format!("{name}<{scheme}:{}{rest}>{parameters}", escaped(&signed)))
+        (*user == *escape_user_part(&self.attempt.called_out))
+            .then(|| format!("{name}<{scheme}:{}{rest}>{parameters}", escape_user_part(&signed)))
     }
 
     /// The number that a signed call was placed to, if it now goes to another one and we may vouch for that: the number
     /// is the DID that was called here, or belongs to the account that sent the call back to us.
-    fn forwarder<'p>(&self, core: &CommonState, carried: &'p Passports<'_>) -> Option<&'p str> {
-        let (view, caller) = (self.env.view, self.caller);
+    fn forwarding_number<'p>(&self, core: &CommonState, carried: &'p Passports<'_>) -> Option<&'p str> {
+        let view = self.context.view;
+        let caller = self.caller;
         carried.diverted_from(&self.sent.orig, &[self.sent.dest.as_str()]).into_iter().find(|from| {
             let is_did = caller.called.parse().is_ok_and(|number| view.number(number).is_some());
-            is_did && ShakenReceivedNumbers::of(core, self.env, caller).called().contains(from)
-                || format!("+{from}").parse().is_ok_and(|number| view.owns(&caller.source.account(), number))
+            is_did
+                && ShakenReceivedNumbers::from_caller(core, self.context, caller).called_number_forms().contains(from)
+                || format!("+{from}").parse().is_ok_and(|number| view.owns(&caller.source.account_name(), number))
         })
     }
 
     /// The attestation that the caller's right to its numbers supports (RFC 8588 §4). The callee may be shown either of
     /// them, so A needs both.
-    fn attestation(&self) -> Attestation {
+    fn supported_attestation(&self) -> Attestation {
         let source = &self.caller.source;
-        let account = source.account();
+        let account = source.account_name();
         let assigned = match source {
             TrunkOrUser::User(user) => user.caller,
             TrunkOrUser::Trunk(trunk) => trunk.ingress.as_ref().and_then(|ingress| ingress.default_caller),
         };
         // A carrier that delivers a call to a DID has an account too, but is not the call's originator.
         let is_customer = !account.is_empty() && self.attempt.plan.forwarded_by.is_none();
-        let is_own = |number: &E164| self.env.view.owns(&account, *number) || is_customer && assigned == Some(*number);
+        let is_own =
+            |number: &E164| self.context.view.owns(&account, *number) || is_customer && assigned == Some(*number);
         if self.sent.callers.iter().all(is_own) {
             return Attestation::A;
         }
-        policy(source).attestation.unwrap_or(if is_customer { Attestation::B } else { Attestation::C })
+        stir_policy(source).attestation.unwrap_or(if is_customer { Attestation::B } else { Attestation::C })
     }
 
-    fn report(&self, core: &mut CommonState, result: &'static str, text: String) {
-        report(core, Some(self.attempt.number), result, text);
+    fn report_result(&self, core: &mut CommonState, result: &'static str, text: String) {
+        report_result(core, Some(self.attempt.number), result, text);
     }
 }

@@ -27,7 +27,8 @@ impl Quarter {
     /// What the CDRs that ended in a period owe a vendor.
     fn owed(&self, book: &str, period: Period) -> i64 {
         let account = self.billing(book).account;
-        let (mut calendar, mut sum) = (Calendar::of(account.timezone.as_deref()), 0);
+        let mut calendar = Calendar::of(account.timezone.as_deref());
+        let mut sum = 0;
         let add = |row: &cdr::Cdr| {
             if (period.first..=period.last).contains(&calendar.day(row.ended())) {
                 sum += row
@@ -58,7 +59,8 @@ impl Quarter {
 
     /// Returns the features that it has come across.
     pub(super) fn check_vendors(&mut self, cycle: BillingPeriod) -> Vec<&'static str> {
-        let (mut seen, all) = (Vec::new(), format!("{}..{}", MONTHS[0].0, MONTHS[3].0).parse().unwrap());
+        let mut seen = Vec::new();
+        let all = format!("{}..{}", MONTHS[0].0, MONTHS[3].0).parse().unwrap();
         let netting = self.billing("vendor:bolt").netting(all, self.billing("bolt").statement(all).unwrap()).unwrap();
         let [receivable, payable] = ["bolt", "vendor:bolt"].map(|book| -self.billing(book).book.balance().0);
         assert_eq!(
@@ -73,7 +75,9 @@ impl Quarter {
         self.now += 32 * DAY;
         self.close_vendors(cycle);
         for ((book, opening), cost) in VENDORS.into_iter().zip(costs) {
-            let (billing, mut balance, mut next_day) = (self.billing(book), money(opening), None);
+            let billing = self.billing(book);
+            let mut balance = money(opening);
+            let mut next_day = None;
             for (period, closed) in billing.history.vendor_periods() {
                 assert_eq!(
                     (money(&closed.balance.opening_balance), period.first.0),
