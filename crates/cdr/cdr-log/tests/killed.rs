@@ -14,7 +14,7 @@ fn open(dir: &Path) -> Handle {
     let node = "fra-1".to_owned();
     let site = "fra".to_owned();
     let file_every = Duration::from_millis(100);
-    Handle::open(Options { data_dir: dir.to_owned(), node, site, alone: true, file_every, memory: None })
+    Handle::open(Options { data_dir: dir.to_owned(), node, site, is_standalone: true, file_every, memory: None })
         .expect("opens")
 }
 
@@ -80,11 +80,11 @@ fn victim() {
         let handle = open(&dir);
         let _root = Actor::spawn(None, Root, handle.clone()).await.expect("starts");
         for call in 0..10 {
-            handle.put(&CdrOperation::Open(row(call, true))).expect("kept");
-            handle.put(&CdrOperation::Close(row(call, true))).expect("kept");
+            handle.store_cdr(&CdrOperation::Open(row(call, true))).expect("kept");
+            handle.store_cdr(&CdrOperation::Close(row(call, true))).expect("kept");
         }
         for call in 10..15 {
-            handle.put(&CdrOperation::Open(row(call, true))).expect("kept");
+            handle.store_cdr(&CdrOperation::Open(row(call, true))).expect("kept");
         }
         std::fs::write(dir.join("ready"), supervise::now().wall.0.to_string()).expect("written");
         std::future::pending::<()>().await;
@@ -137,13 +137,15 @@ fn finish(dir: &Path, lifetime: Duration) {
     runtime.block_on(async {
         let (root, _) = Actor::spawn(None, Root, handle.clone()).await.expect("starts");
         let deadline = Instant::now() + Duration::from_secs(10);
-        while handle.pending() > 0 {
+        while handle.unexported_row_count() > 0 {
             assert!(Instant::now() < deadline, "never exported");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         root.stop_and_wait(None, None).await.expect("stops");
     });
-    let rows = read::rows(&handle.folder(), &read::Filter { limit: 1_000, ..read::Filter::default() }).expect("reads");
+    let rows =
+        read::read_newest_rows(&handle.csv_directory(), &read::Filter { limit: 1_000, ..read::Filter::default() })
+            .expect("reads");
     let mut ids: Vec<&str> = rows.iter().map(|row| row["id"].as_str()).collect();
     ids.sort_unstable();
     ids.dedup();

@@ -70,7 +70,7 @@ impl Switch {
 
     fn configure(&mut self, tables: &str) {
         self.view = testkit::tables::view(tables);
-        self.revision = self.revision + 1;
+        self.revision += 1;
         self.sites.iter_mut().for_each(|site| site.node.tables = self.view.tables().clone());
     }
 

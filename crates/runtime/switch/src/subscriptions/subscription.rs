@@ -182,7 +182,7 @@ impl Subscription {
             Some(_) | None => return self.notifier.take().is_some(),
         }
         notifier.reported = None;
-        notifier.failures = notifier.failures + 1;
+        notifier.failures += 1;
         false
     }
 }

@@ -211,7 +211,7 @@ impl SubscriptionTable {
         for id in orphans {
             self.update_record(id, |record| {
                 record.holder = me;
-                record.generation = record.generation + SUBSCRIPTION_TAKEOVER_VERSION_STEP;
+                record.generation += SUBSCRIPTION_TAKEOVER_VERSION_STEP;
                 record.subscription_mut().map(Subscription::become_notifier)
             });
         }

@@ -78,7 +78,7 @@ async fn a_party_of_two_calls_joins_them() {
     phones.until("Bob is free", |agents| agents[BOB].seen.ended && agents[LINE_TWO].seen.ended).await;
     assert_eq!(phones.agents[BOB].seen.notified.last(), Some(&(200, true)));
     assert!(phones.agents[ALICE].is_talking() && phones.agents[CAROL].is_talking());
-    assert_eq!(bench.node.calls(), 2, "the calls stay two");
+    assert_eq!(bench.node.active_call_count(), 2, "the calls stay two");
     phones.agents[CAROL].hang_up(supervise::now());
     phones.until("Alice hears of it", |agents| agents[ALICE].seen.ended).await;
     bench.stop().await;

@@ -77,14 +77,14 @@ async fn log_line_names_its_call_and_the_span_ends_with_the_call() {
     let caller = Peer::bind(61).await;
     let callee = Peer::bind(62).await;
     let bench = TestNode::start(61, 41_500, Vec::new(), &tables(&caller, callee.address)).await;
-    let directory = &bench.node.parts().calls.directory;
+    let directory = &bench.node.components().calls.directory;
     // There is media for four calls.
     let mut offers = Vec::new();
     for _ in 0..4 {
         caller.send(&invite(&caller, bench.address), bench.address).await;
         offers.push(callee.request(Method::Invite).await);
     }
-    let former: Vec<String> = directory.some(9).into_iter().map(|(id, _)| id.to_string()).collect();
+    let former: Vec<String> = directory.list_up_to(9).into_iter().map(|(id, _)| id.to_string()).collect();
     caller.send(&invite(&caller, bench.address), bench.address).await;
     until("a call has no media", || !text.with("media: failed to allocate ports for a call").is_empty()).await;
     assert_eq!(spans.count()[0], 5, "one a call, however many turns it has taken");

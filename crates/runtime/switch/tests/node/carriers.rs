@@ -30,8 +30,8 @@ async fn the_state_of_a_gateway_follows_its_answers() {
     let bench = TestNode::start(20, 41_100, Vec::new(), &pinged(&gateway.address)).await;
     let address = gateway.address.to_string();
     let state = || {
-        let parts = bench.node.parts();
-        let standings = parts.trunks.standings(&parts.tables.view());
+        let parts = bench.node.components();
+        let standings = parts.trunks.list_statuses(&parts.tables.view());
         standings.first().and_then(|trunk| trunk.gateways.first()).map(|(_, state)| *state)
     };
     until("there before anything is known", || state() == Some(GatewayState::Unknown)).await;
@@ -57,8 +57,8 @@ async fn the_state_of_a_gateway_follows_its_answers() {
 
 /// The gateway's last failure.
 fn trouble(bench: &TestNode) -> Option<String> {
-    let parts = bench.node.parts();
-    let standings = parts.trunks.standings(&parts.tables.view());
+    let parts = bench.node.components();
+    let standings = parts.trunks.list_statuses(&parts.tables.view());
     standings.first().and_then(|trunk| trunk.troubles.first()).map(|(_, trouble)| trouble.to_string())
 }
 
@@ -130,8 +130,8 @@ impl Registrar {
 }
 
 fn is_registered(bench: &TestNode) -> Option<bool> {
-    let view = bench.node.parts().tables.view();
-    bench.node.parts().trunks.standings(&view).first().and_then(|standing| standing.registered)
+    let view = bench.node.components().tables.view();
+    bench.node.components().trunks.list_statuses(&view).first().and_then(|standing| standing.registered)
 }
 
 #[tokio::test]
@@ -183,9 +183,10 @@ async fn rejected_register_leaves_the_trunk_unregistered_and_backs_off() {
     registrar.peer.answer(&request, from, 403, &[]).await;
     assert!(registrar.peer.next(Duration::from_secs(2)).await.is_none(), "it waits before it tries again");
     assert_eq!(is_registered(&bench), Some(false));
-    let parts = bench.node.parts();
-    let why =
-        parts.trunks.standings(&parts.tables.view())[0].unregistered.map(switch::trunks::TrunkFault::of_registration);
+    let parts = bench.node.components();
+    let why = parts.trunks.list_statuses(&parts.tables.view())[0]
+        .unregistered
+        .map(switch::trunks::TrunkFault::of_registration);
     assert_eq!(why.as_deref(), Some("registration refused: 403"));
     bench.stop().await;
 }

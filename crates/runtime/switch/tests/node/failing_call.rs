@@ -2,7 +2,7 @@
 
 use crate::fixture::{Peer, TestNode, until};
 use bytes::Bytes;
-use cdr_log::read::{Filter, RowByColumnName, rows};
+use cdr_log::read::{Filter, RowByColumnName, read_newest_rows};
 use ractor::ActorStatus;
 use sip::{Message, MessageBuilder, Method, Name};
 use std::net::SocketAddr;
@@ -64,27 +64,34 @@ pub(crate) async fn response(peer: &Peer, code: u16) -> Message {
 }
 
 async fn fail_the_call(bench: &TestNode) {
-    let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
+    let (_, call) = bench.node.components().calls.directory.list_up_to(1).pop().expect("a call");
     assert!(call.cast(CallMessage::Fail));
     until("the actor has failed", || matches!(call.actor.get_status(), ActorStatus::Stopped)).await;
 }
 
 /// The same when the call panics on the receiving thread instead of in its actor.
 async fn fail_where_it_is_read(bench: &TestNode) {
-    let parts = bench.node.parts();
-    let (id, call) = parts.calls.directory.some(1).pop().expect("a call");
-    parts.calls.directory.find(id).expect("a place").hand(&parts.calls, id, CallMessage::Fail, DispatchMode::Inline);
+    let parts = bench.node.components();
+    let (id, call) = parts.calls.directory.list_up_to(1).pop().expect("a call");
+    parts.calls.directory.find_call(id).expect("a place").deliver_message(
+        &parts.calls,
+        id,
+        CallMessage::Fail,
+        DispatchMode::Inline,
+    );
     until("its actor has failed with it", || matches!(call.actor.get_status(), ActorStatus::Stopped)).await;
 }
 
 fn everything_is_given_back(bench: &TestNode) -> bool {
-    let parts = bench.node.parts();
-    let standings = parts.trunks.standings(&parts.tables.view());
+    let parts = bench.node.components();
+    let standings = parts.trunks.list_statuses(&parts.tables.view());
     standings.iter().all(|standing| standing.used == 0) && parts.relay.gauges().sessions == 0
 }
 
 fn finals(bench: &TestNode) -> Vec<RowByColumnName> {
-    let all = rows(&bench.node.parts().cdr.folder(), &Filter { limit: 100, ..Filter::default() }).expect("records");
+    let all =
+        read_newest_rows(&bench.node.components().cdr.csv_directory(), &Filter { limit: 100, ..Filter::default() })
+            .expect("records");
     all.into_iter().filter(|row| row.get("final").is_some_and(|value| value == "true")).collect()
 }
 
@@ -95,10 +102,10 @@ async fn an_answered_call_that_panics_is_cleared_and_recorded() {
     let bench = TestNode::start(41, 41_000, Vec::new(), &tables(&caller, callee.address)).await;
     talk(&bench, &caller, &callee).await;
     // It is not kept twice: what is needed is written down when its next turn begins.
-    let (id, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
-    until("nothing is kept but the call itself", || call.slot.is_whole()).await;
-    bench.node.parts().calls.show_one(id).await.expect("it is there");
-    until("a turn that changed nothing leaves nothing", || call.slot.is_whole()).await;
+    let (id, call) = bench.node.components().calls.directory.list_up_to(1).pop().expect("a call");
+    until("nothing is kept but the call itself", || call.slot.serves_as_own_snapshot()).await;
+    bench.node.components().calls.find_summary(id).await.expect("it is there");
+    until("a turn that changed nothing leaves nothing", || call.slot.serves_as_own_snapshot()).await;
 
     fail_the_call(&bench).await;
 
@@ -143,10 +150,10 @@ async fn panicked_call_that_another_node_has_is_dropped_silently() {
     let callee = Peer::bind(52).await;
     let bench = TestNode::start(51, 41_420, Vec::new(), &tables(&caller, callee.address)).await;
     ring(&bench, &caller, &callee).await;
-    let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
+    let (_, call) = bench.node.components().calls.directory.list_up_to(1).pop().expect("a call");
     leave(&call);
     fail_the_call(&bench).await;
-    until("was discarded", || bench.node.parts().calls.directory.is_empty()).await;
+    until("was discarded", || bench.node.components().calls.directory.is_empty()).await;
     until("channels and ports are free", || everything_is_given_back(&bench)).await;
     // On a busy machine something of the call's begin may come twice.
     let ends = |message: &Message| {
@@ -166,11 +173,11 @@ async fn a_call_that_panics_after_its_handover_leaves_the_cdr_to_its_new_node() 
     let callee = Peer::bind(54).await;
     let bench = TestNode::start(53, 41_440, Vec::new(), &tables(&caller, callee.address)).await;
     talk(&bench, &caller, &callee).await;
-    let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
+    let (_, call) = bench.node.components().calls.directory.list_up_to(1).pop().expect("a call");
     leave(&call);
     fail_the_call(&bench).await;
-    until("it is discarded", || bench.node.parts().calls.directory.is_empty()).await;
-    assert_eq!((finals(&bench).len(), bench.node.parts().cdr.observations_len()), (0, 0));
+    until("it is discarded", || bench.node.components().calls.directory.is_empty()).await;
+    assert_eq!((finals(&bench).len(), bench.node.components().cdr.observation_count()), (0, 0));
     bench.stop().await;
 }
 

@@ -90,8 +90,8 @@ async fn a_name_that_does_not_exist_is_no_route_and_holds_no_channel() {
         }
     }
     let used = || {
-        let view = bench.node.parts().tables.view();
-        let standings = bench.node.parts().trunks.standings(&view);
+        let view = bench.node.components().tables.view();
+        let standings = bench.node.components().trunks.list_statuses(&view);
         standings.into_iter().find(|trunk| &*trunk.name == "alpha").map(|trunk| trunk.used)
     };
     until("the channel is free", || used() == Some(0)).await;
@@ -112,8 +112,8 @@ async fn registration_fails_over_to_the_next_server_and_calls_follow_it() {
     let (request, from) = second.request(Method::Register).await;
     second.answer(&request, from, 200, &[]).await;
     let registered = || {
-        let view = bench.node.parts().tables.view();
-        bench.node.parts().trunks.standings(&view).iter().any(|trunk| trunk.registered == Some(true))
+        let view = bench.node.components().tables.view();
+        bench.node.components().trunks.list_statuses(&view).iter().any(|trunk| trunk.registered == Some(true))
     };
     until("registered", registered).await;
     let invite = caller

@@ -76,7 +76,7 @@ impl TestNode {
             environment: switch::Environment::default(),
         };
         let node = Node::start(options).await.expect("starts");
-        let local = node.parts().transports.locals().into_iter().find(|local| local.0 == sip::Transport::Udp);
+        let local = node.components().transports.locals().into_iter().find(|local| local.0 == sip::Transport::Udp);
         let bench = Self { address: local.expect("listens").1, node, _folder: folder };
         bench.apply(tables).await;
         bench
@@ -92,7 +92,7 @@ impl TestNode {
         let files = [(PathBuf::from("test.toml"), text.to_owned())];
         let document = Document::parse(&files).expect("valid");
         let apply = DocumentApplyOptions { prune, ..DocumentApplyOptions::default() };
-        self.node.parts().tables.apply(document, apply).await.expect("applied");
+        self.node.components().tables.apply(document, apply).await.expect("applied");
     }
 
     /// Ends the node in order.

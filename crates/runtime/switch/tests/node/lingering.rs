@@ -21,7 +21,7 @@ async fn retransmission_after_the_end_is_answered_without_an_actor() {
     let caller = Peer::bind(45).await;
     let callee = Peer::bind(46).await;
     let bench = TestNode::start(45, 41_200, Vec::new(), &tables(&caller, callee.address)).await;
-    let directory = &bench.node.parts().calls.directory;
+    let directory = &bench.node.components().calls.directory;
     let initial = invite(&caller, bench.address);
     caller.send(&initial, bench.address).await;
     let (offered, from) = callee.request(Method::Invite).await;
@@ -31,14 +31,14 @@ async fn retransmission_after_the_end_is_answered_without_an_actor() {
     let number = answered.cseq().expect("a CSeq").number;
     caller.send(&within(&caller, &answered, Method::Ack, number).finish(), bench.address).await;
     callee.request(Method::Ack).await;
-    assert_eq!(directory.some(9).len(), 1, "a call that is up has its actor");
+    assert_eq!(directory.list_up_to(9).len(), 1, "a call that is up has its actor");
 
     let bye = within(&caller, &answered, Method::Bye, number + 1).finish();
     caller.send(&bye, bench.address).await;
     let (teardown, from) = callee.request(Method::Bye).await;
     callee.answer(&teardown, from, 200, &[]).await;
     let first = response(&caller, 200).await;
-    until("the actor has gone", || directory.some(9).is_empty()).await;
+    until("the actor has gone", || directory.list_up_to(9).is_empty()).await;
     assert_eq!(directory.len(), 1, "the call still answers");
 
     // The caller's BYE again, the callee's 200 again, and something new.
@@ -60,18 +60,23 @@ async fn a_call_that_panics_after_its_end_is_forgotten() {
     let caller = Peer::bind(49).await;
     let callee = Peer::bind(50).await;
     let bench = TestNode::start(49, 41_400, Vec::new(), &tables(&caller, callee.address)).await;
-    let parts = bench.node.parts();
+    let parts = bench.node.components();
     let directory = &parts.calls.directory;
     caller.send(&invite(&caller, bench.address), bench.address).await;
     let (offered, from) = callee.request(Method::Invite).await;
-    let (id, _) = directory.some(1).pop().expect("a call");
+    let (id, _) = directory.list_up_to(1).pop().expect("a call");
     callee.answer(&offered, from, 486, &[]).await;
     let refused = response(&caller, 486).await;
     let ack = MessageBuilder::request(Method::Ack, "sip:x@test")
         .copy(&refused, &[Name::Via, Name::From, Name::To, Name::CallId]);
     caller.send(&ack.header(Name::CSeq, "1 ACK").header(Name::MaxForwards, 70).finish(), bench.address).await;
-    until("the actor has gone", || directory.some(9).is_empty()).await;
-    directory.find(id).expect("it lingers").hand(&parts.calls, id, CallMessage::Fail, DispatchMode::Inline);
-    assert!(directory.find(id).is_none() && directory.is_empty());
+    until("the actor has gone", || directory.list_up_to(9).is_empty()).await;
+    directory.find_call(id).expect("it lingers").deliver_message(
+        &parts.calls,
+        id,
+        CallMessage::Fail,
+        DispatchMode::Inline,
+    );
+    assert!(directory.find_call(id).is_none() && directory.is_empty());
     bench.stop().await;
 }

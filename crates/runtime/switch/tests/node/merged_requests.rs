@@ -25,7 +25,7 @@ async fn invite_that_arrives_by_two_paths_is_one_call() {
     let caller = Peer::bind(65).await;
     let callee = Peer::bind(66).await;
     let bench = TestNode::start(65, 41_600, Vec::new(), &tables(&caller, callee.address)).await;
-    let directory = &bench.node.parts().calls.directory;
+    let directory = &bench.node.components().calls.directory;
     let first = invite(&caller, bench.address);
     caller.send(&first, bench.address).await;
     let (offered, from) = callee.request(Method::Invite).await;
@@ -44,7 +44,7 @@ async fn invite_that_arrives_by_two_paths_is_one_call() {
         acknowledge(&caller, &refused, bench.address).await;
     }
     // A rejected caller may retry the same request at another of our addresses.
-    until("the call has ended", || directory.some(9).is_empty()).await;
+    until("the call has ended", || directory.list_up_to(9).is_empty()).await;
     let third = again(&again(&first, "+447700900001"), "+447700900001");
     caller.send(&third, bench.address).await;
     let (offered, from) = callee.request(Method::Invite).await;

@@ -63,7 +63,7 @@ fn contacts(response: &Message) -> Vec<String> {
 }
 
 fn listed(bench: &TestNode) -> Vec<(String, u32)> {
-    let rows = bench.node.parts().contacts.list(None, 100, supervise::now(), |_| true);
+    let rows = bench.node.components().contacts.list_aors(None, 100, supervise::now(), |_| true);
     rows.into_iter().flat_map(|one| one.bindings).map(|row| (row.name, row.expires)).collect()
 }
 
@@ -172,12 +172,12 @@ async fn many_phones_are_listed_up_to_the_limit() {
         let response = register(&phone, &bench, &format!("u{n}"), &format!("p{n}"), &headers).await;
         assert_eq!(response.code(), Some(200));
     }
-    let contacts = &bench.node.parts().contacts;
+    let contacts = &bench.node.components().contacts;
     assert_eq!(
         (
             contacts.len(),
-            contacts.list(None, 10, supervise::now(), |_| true).len(),
-            contacts.list(None, 100, supervise::now(), |_| true).len()
+            contacts.list_aors(None, 10, supervise::now(), |_| true).len(),
+            contacts.list_aors(None, 100, supervise::now(), |_| true).len()
         ),
         (40, 10, 40)
     );

@@ -6,8 +6,8 @@ use sip::Method;
 
 /// The usage of each limit, by name.
 fn used(bench: &TestNode) -> Vec<(String, u32)> {
-    let parts = bench.node.parts();
-    let standings = parts.trunks.standings(&parts.tables.view());
+    let parts = bench.node.components();
+    let standings = parts.trunks.list_statuses(&parts.tables.view());
     standings.iter().map(|one| (one.name.to_string(), one.used)).collect()
 }
 
@@ -61,13 +61,13 @@ async fn standalone_node_grants_channels_after_an_upgrade() {
     let caller = Peer::bind(185).await;
     let callee = Peer::bind(186).await;
     let bench = TestNode::start(185, 41_760, Vec::new(), &tables(&caller, callee.address)).await;
-    let store = &bench.node.parts().tables;
+    let store = &bench.node.components().tables;
     // This is how the node records a new protocol version.
     let upgrade = placement::ClusterChange::Start(store.cluster().member(1).expect("itself").clone());
     store.change_cluster(upgrade).await.expect("committed");
-    assert_eq!(bench.node.parts().cluster.incarnation(), 2);
+    assert_eq!(bench.node.components().cluster.incarnation(), 2);
     until("the trunks have followed", || {
-        bench.node.parts().trunks.standings(&store.view()).iter().all(|it| it.incarnation == 2)
+        bench.node.components().trunks.list_statuses(&store.view()).iter().all(|it| it.incarnation == 2)
     })
     .await;
     caller.send(&invite(&caller, bench.address), bench.address).await;

@@ -111,7 +111,7 @@ async fn stored_texts_arrive_in_order_and_stay_until_a_phone_accepts_them() {
         seen.dedup();
     }
     assert_eq!(seen, ["one", "two"]);
-    let tables = bench.node.parts().tables.clone();
+    let tables = bench.node.components().tables.clone();
     until("only the rejected text is left", || tables.messaging().texts("alice").map(|it| &it.body).eq([b"one"])).await;
     bench.stop().await;
 }
@@ -144,7 +144,7 @@ async fn ledger_has_the_texts_that_the_carrier_has_accepted() {
         }
     };
     tokio::select! { () = send => {}, () = serve => {} }
-    let tables = bench.node.parts().tables.clone();
+    let tables = bench.node.components().tables.clone();
     let owed = Money(-50_000);
     until("one text is refunded", || tables.ledger().books().book("acme").unwrap().balance() == owed).await;
     // The refund's entry is written before any later change.

@@ -68,7 +68,7 @@ async fn a_call_goes_to_a_carrier_over_tls_and_is_known_there_by_its_certificate
     // From any address: the name in the certificate is all that it knows of us.
     let known = tables("certificate = \"sip.own.test\"", &format!("address = \"{}\"", callee.address));
     let carrier = TestNode::secure(99, 41_840, carrier, &known).await;
-    let locals = carrier.node.parts().transports.locals();
+    let locals = carrier.node.components().transports.locals();
     let tls = locals.iter().find(|local| local.0 == Transport::Tls).expect("listens").1;
     let known = tables(
         &format!("from = [\"{}/32\"]", caller.address.ip()),

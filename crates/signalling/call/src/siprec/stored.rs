@@ -16,7 +16,7 @@ impl StoredSiprec {
 
     pub(crate) fn restore_all(mut self, context: &NodeContextWithTime<'_>) -> SiprecSessions {
         let others = std::mem::take(&mut self.others);
-        Some(Box::new([self].into_iter().chain(others).map(|stored| stored.to_session(context)).collect()))
+        Some(Box::new([self].into_iter().chain(others).map(|stored| stored.into_session(context)).collect()))
     }
 
     fn from_session(session: &SiprecSession) -> Self {
@@ -31,7 +31,7 @@ impl StoredSiprec {
         }
     }
 
-    fn to_session(self, context: &NodeContextWithTime<'_>) -> SiprecSession {
+    fn into_session(self, context: &NodeContextWithTime<'_>) -> SiprecSession {
         SiprecSession {
             leg: self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok()).map(Leg::from_dialog),
             origin: SdpOrigin { id: self.sdp_id, version: self.sdp_version },

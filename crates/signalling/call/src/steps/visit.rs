@@ -115,7 +115,7 @@ pub(super) fn advance_past_outcome(
         (Phase::Arriving | Phase::Mixed, _) => {}
         // No agent has answered.
         (Phase::Waiting, _) => {
-            at.round = at.round + 1;
+            at.round += 1;
             at.agents = Vec::new();
         }
         (Phase::Full, _) => return Err("room unavailable"),

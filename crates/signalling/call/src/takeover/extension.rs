@@ -129,7 +129,7 @@ impl StoredTransfer {
     }
 
     /// The reverse of [`Self::from_call`], for a checkpoint that was `written` then.
-    pub(crate) fn to_transfer(self, call: &mut ConnectedCall, written: Now) -> Option<Box<Transfer>> {
+    pub(crate) fn into_transfer(self, call: &mut ConnectedCall, written: Now) -> Option<Box<Transfer>> {
         let by = SIDES[usize::from(self.is_by_b)];
         let refer = Message::parse(Bytes::from(self.refer)).ok();
         call.departed_party = self.left_ms.map(|ms| (by, time_before(written, Duration::from_millis(ms))));

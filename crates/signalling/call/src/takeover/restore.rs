@@ -151,7 +151,7 @@ pub(crate) fn restore_call(
             core.change.transfer = snapshot
                 .extension
                 .transfer
-                .and_then(|stored| stored.to_transfer(&mut call, time_before(context.now, age)));
+                .and_then(|stored| stored.into_transfer(&mut call, time_before(context.now, age)));
             State::Connected(Box::new(call))
         }
     };

@@ -159,8 +159,8 @@ fn a_batch_is_bounded_and_nothing_is_left_behind() {
         while let Some(due) = stream.next_batch_due() {
             let batch = stream.take_batch(due);
             assert!(batch.len() <= MAX_CHECKPOINT_BATCH_BYTES / 10_000 + 1);
-            batches = batches + 1;
-            calls = calls + batch.len();
+            batches += 1;
+            calls += batch.len();
         }
         assert_eq!((batches, calls), (4, 100), "{urgency:?}");
         assert!(stream.take_batch(Instant::ORIGIN).is_empty(), "nothing waits");
