@@ -19,6 +19,8 @@ fn wrong_clock_differing_node_and_taken_port_are_reported() {
     cluster.member("ams-1").configure(&format!("[hep]\ncollector = '{}:9060'\n", lab.host(61)));
     cluster.serve();
     let command = Page::read("operate/doctor.md").commands("").remove(0);
+    let after_upgrade = Page::read("operate/upgrade.md").commands("From 1.0 to 1.1");
+    assert_eq!(after_upgrade, [command.as_str()], "the upgrade notes use the command that is tried here");
     let words = Vec::from_iter(command.split(' ').skip(1));
     let expected = ["lon-1: the clock is 7", "differ in HEP capture: disabled on fra-1, lon-1; enabled on ams-1"];
     let has_all = |text: &str| expected.iter().all(|part| text.contains(part));
