@@ -80,7 +80,11 @@ fn stream_and_webhook_lose_nothing_when_their_node_is_lost_with_its_disk() {
     receiver.refuses.store(false, Ordering::Relaxed);
     let streamed = || [first.events(), second.events()].concat();
     for (name, events) in [("stream", &streamed as &dyn Fn() -> Vec<Value>), ("webhook", &|| receiver.events())] {
-        let all = || calls.iter().map(|call| types_of(&events(), call)).collect::<Vec<_>>();
+        // A 200 waits only briefly for the standby. If that missed the last answer, it dials the callee again, and the
+        // second attempt has a row of its own.
+        let is_repeated_attempt = |event: &Value| event["data"]["reason"] == "repeated after takeover";
+        let of_first_attempts = || Vec::from_iter(events().into_iter().filter(|event| !is_repeated_attempt(event)));
+        let all = || calls.iter().map(|call| types_of(&of_first_attempts(), call)).collect::<Vec<_>>();
         let is_complete = holds_within(LONG_TIMEOUT, || all().iter().all(|types| *types == CALL_EVENTS));
         assert!(is_complete, "{name}: {:#?}\n{}", all(), cluster.logs());
         assert!(events().iter().all(|event| event["type"] != "gap"), "{name}");
