@@ -8,7 +8,7 @@
 use crate::timing::CROSS_SITE_TIMING;
 use placement::NodeId;
 use primitives::clock::Instant;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The first protocol version that supports forwarding through a third node.
@@ -52,6 +52,8 @@ pub(crate) struct PeerRouteSelector {
     usable_at: BTreeMap<NodeId, (Instant, Duration)>,
     /// Until when each link that has had a brief outage is avoided.
     lossy_until: BTreeMap<NodeId, Instant>,
+    /// The peers whose direct link has worked since they started. Any other link is still being opened, not lossy.
+    established: BTreeSet<NodeId>,
 }
 
 impl PeerRouteSelector {
@@ -80,6 +82,7 @@ impl PeerRouteSelector {
         };
         self.usable_at = links.iter().map(usable_at).collect();
         self.reaches.retain(|node, _| self.usable_at.contains_key(node));
+        self.established.retain(|node| self.usable_at.contains_key(node));
         self.lossy_until.retain(|_, until| now < *until);
         let mut routes = BTreeMap::new();
         for link in links {
@@ -89,9 +92,15 @@ impl PeerRouteSelector {
             let is_cut = !link.is_usable && outage >= INDIRECT_ROUTE_DELAY;
             let is_avoided = is_cut || self.lossy_until.contains_key(&link.node);
             let via = if is_avoided { self.detour(links, link.node, before.via) } else { None };
+            if link.is_usable {
+                self.established.insert(link.node);
+            } else if is_cut && via.is_none() {
+                // No node reaches the peer, so it may be restarting.
+                self.established.remove(&link.node);
+            }
             if via.is_none() || (is_cut && outage >= MAX_BRIEF_OUTAGE_TIME) {
                 self.lossy_until.remove(&link.node);
-            } else if is_cut {
+            } else if is_cut && self.established.contains(&link.node) {
                 self.lossy_until.insert(link.node, now + LOSSY_LINK_DETOUR_TIME);
             }
             routes.insert(link.node, PeerRoute { via, generation: before.generation + u64::from(via != before.via) });
@@ -155,6 +164,21 @@ mod tests {
         assert_eq!(node.route_to_2(8600, &[3]), (Some(3), 1));
         assert_eq!(node.route_to_2(18_500, &[2, 3]), (Some(3), 1), "each interruption prolongs the detour");
         assert_eq!(node.route_to_2(18_600, &[2, 3]), (None, 2));
+    }
+
+    #[test]
+    fn the_link_to_a_joining_or_restarted_node_is_used_as_soon_as_it_works() {
+        let mut node = Node::default();
+        node.router.heard(3, vec![1, 2]);
+        node.route_to_2(1000, &[3]);
+        assert_eq!(node.route_to_2(1600, &[3]), (Some(3), 1));
+        assert_eq!(node.route_to_2(1700, &[2, 3]), (None, 2), "it has joined");
+
+        node.router.heard(3, vec![1]);
+        assert_eq!(node.route_to_2(2300, &[3]), (None, 2));
+        node.router.heard(3, vec![1, 2]);
+        assert_eq!(node.route_to_2(2800, &[3]), (Some(3), 3));
+        assert_eq!(node.route_to_2(2900, &[2, 3]), (None, 4), "it has restarted");
     }
 
     #[test]
