@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crate::balances;
 use crate::partners::{LoadSize, Partners};
 use crate::verdict::Verdict;
 use local_cluster::{FaultTarget, NetworkLink};
@@ -83,6 +84,7 @@ impl Fault {
                 let mut cluster = Cluster::new(lab, local_cluster::bundled::three_sites().expect("valid"));
                 names(&cluster).iter().for_each(|name| cluster.install(name, Some(&former())));
                 cluster.serve();
+                balances::open_prepaid_account(&cluster);
                 cluster
             }
             Self::KillFollower
@@ -389,4 +391,7 @@ pub(crate) fn survive(size: LoadSize, fault: Fault) {
     });
     verdict.print();
     verdict.hold(size, fault, &cluster);
+    if fault == Fault::Upgrade {
+        balances::assert_balance_matches_cdrs(&cluster);
+    }
 }

@@ -2,6 +2,7 @@
 //! one fault after the other. Each test prints its row of the table; `make bench SUITE=failover` prints the whole one,
 //! at its full size and with a release build, and enforces its targets.
 
+mod balances;
 mod faults;
 mod mass_takeover;
 mod partners;
@@ -76,7 +77,7 @@ fn restart_storm_duplicates_no_cdr() {
 
 #[test]
 #[ignore = "wants the executable of an earlier release"]
-fn an_upgrade_and_its_rollback_drop_no_call() {
+fn an_upgrade_and_its_rollback_keep_every_call_and_balance() {
     faults::survive(SMALL_LOAD, Fault::Upgrade);
 }
 

@@ -1,4 +1,4 @@
-# A rolling upgrade with live calls, from the last release or BEFORE=FILE, and back
+# A rolling upgrade with live calls and a prepaid balance, from the last release or BEFORE=FILE, and back
 last_release=284ed3d71
 if [ -z "${BEFORE:-}" ]; then
     source="$CARGO_TARGET_DIR/release-$last_release"
