@@ -272,7 +272,7 @@ impl RunningNode {
 
     /// Whether all its records are in files.
     pub(crate) fn has_written(&self) -> bool {
-        self.parts.cdr.unexported_row_count() == 0 && self.parts.cdr.observation_count() == 0
+        self.parts.cdr.unexported_row_count() == 0 && self.parts.cdr.count_calls_with_orphaned_rows() == 0
     }
 
     /// Makes a relay session emit an event.

@@ -446,7 +446,7 @@ impl Run<'_> {
     fn rests(&mut self) -> bool {
         self.within(MAX_STRANDED_TIME + TRANSACTION_TIMEOUT, "no call has left anything behind", |run| {
             // An undecided call keeps its replica until its node returns.
-            let undecided = run.fleet.up().map(|(_, node)| node.parts.calls.undecided_call_count()).sum();
+            let undecided = run.fleet.up().map(|(_, node)| node.parts.calls.postponed_takeover_count()).sum();
             run.parties.talking.up.borrow().is_empty() && run.fleet.up().all(|(_, node)| node.is_at_rest(undecided))
         })
     }

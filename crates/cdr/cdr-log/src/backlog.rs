@@ -43,12 +43,18 @@ enum ReplicaStage {
     Following,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct AddedRows {
+    first_number: u64,
+    count: u64,
+}
+
 /// A log entry that changes rows.
 #[derive(Debug)]
 struct ReplicationBacklogEntry {
     entry: Bytes,
-    /// The finished CDR rows that the entry adds: the number of the first, and their count.
-    rows: Option<(u64, u64)>,
+    /// The finished CDR rows that the entry adds.
+    rows: Option<AddedRows>,
     at: Instant,
 }
 
@@ -69,12 +75,12 @@ impl ReplicationBacklog {
     /// Adds a log entry to the backlog if it changes rows.
     pub(crate) fn add_entry(&mut self, entry: &Bytes, changes: &[KeyValueOp]) {
         if matches!(self.stage, ReplicaStage::NoNode | ReplicaStage::Torn)
-            || !changes.iter().any(KeyValueOp::changes_replicated_rows)
+            || !changes.iter().any(KeyValueOp::changes_only_replicated_rows)
         {
             return;
         }
         let mut finished = changes.iter().filter_map(KeyValueOp::finished_row).map(|(number, _)| number);
-        let rows = finished.next().map(|first| (first, 1 + finished.count() as u64));
+        let rows = finished.next().map(|first_number| AddedRows { first_number, count: 1 + finished.count() as u64 });
         let now = supervise::now().mono;
         self.bytes += entry.len();
         self.entries.push_back(ReplicationBacklogEntry { entry: entry.clone(), rows, at: now });
@@ -136,7 +142,9 @@ impl ReplicationBacklog {
             if bytes >= limit {
                 break;
             }
-            changes.extend(log::changes_of_entry(&entry.entry).into_iter().filter(KeyValueOp::changes_replicated_rows));
+            changes.extend(
+                log::changes_of_entry(&entry.entry).into_iter().filter(KeyValueOp::changes_only_replicated_rows),
+            );
             bytes += entry.entry.len();
             count += 1;
         }
@@ -162,12 +170,12 @@ impl ReplicationBacklog {
     }
 
     /// The first row that may not be exported yet, because it is still waiting for replication.
-    pub(crate) fn first_unexportable_row(&self, now: Instant) -> u64 {
+    pub(crate) fn first_row_awaiting_replication(&self, now: Instant) -> u64 {
         if self.stage != ReplicaStage::Following && !self.has_lacked_replica_for_long(now) {
             return 0;
         }
         let young = self.entries.iter().filter(|entry| entry.is_within_timeout(now)).find_map(|entry| entry.rows);
-        young.map_or(u64::MAX, |(first, _)| first)
+        young.map_or(u64::MAX, |rows| rows.first_number)
     }
 
     /// The first row not known to be replicated.
@@ -176,7 +184,7 @@ impl ReplicationBacklog {
             ReplicaStage::NoNode if !self.has_others => u64::MAX,
             ReplicaStage::NoNode | ReplicaStage::Torn | ReplicaStage::Copying => 0,
             ReplicaStage::Following => {
-                self.entries.iter().find_map(|entry| entry.rows).map_or(u64::MAX, |(first, _)| first)
+                self.entries.iter().find_map(|entry| entry.rows).map_or(u64::MAX, |rows| rows.first_number)
             }
         }
     }
@@ -190,7 +198,7 @@ impl ReplicationBacklog {
             // moment.
             return (lacking, self.since.map_or(Duration::ZERO, |since| now.since(since)));
         }
-        let mut rows = self.entries.iter().filter_map(|entry| Some((entry.rows?.1, entry.at))).peekable();
+        let mut rows = self.entries.iter().filter_map(|entry| Some((entry.rows?.count, entry.at))).peekable();
         let oldest = rows.peek().map_or(Duration::ZERO, |(_, at)| now.since(*at));
         (rows.map(|(count, _)| count).sum(), oldest)
     }
@@ -251,8 +259,8 @@ mod tests {
         log.put(&mut lag, 1);
         assert_eq!(
             (
-                lag.first_unexportable_row(later(0)),
-                lag.first_unexportable_row(later(2_100)),
+                lag.first_row_awaiting_replication(later(0)),
+                lag.first_row_awaiting_replication(later(2_100)),
                 lag.first_unreplicated_row()
             ),
             (0, u64::MAX, 0)
@@ -262,14 +270,14 @@ mod tests {
         assert_eq!(lag.oldest_batch(1_000).1, 0, "what is older than the copy comes first");
         lag.mark_transfer_complete();
         log.put(&mut lag, 3);
-        assert_eq!((lag.first_unexportable_row(later(0)), lag.first_unreplicated_row()), (2, 2));
+        assert_eq!((lag.first_row_awaiting_replication(later(0)), lag.first_unreplicated_row()), (2, 2));
         let (changes, count, is_cut) = lag.oldest_batch(1);
         assert_eq!((changes.len(), count, is_cut), (1, 1, true));
         lag.drop_confirmed(1);
         assert_eq!(
             (
-                lag.first_unexportable_row(later(0)),
-                lag.first_unexportable_row(later(2_100)),
+                lag.first_row_awaiting_replication(later(0)),
+                lag.first_row_awaiting_replication(later(2_100)),
                 lag.first_unreplicated_row()
             ),
             (3, u64::MAX, 3)
@@ -283,7 +291,7 @@ mod tests {
         lag.drop_confirmed(lag.oldest_batch(1_000).1);
         assert_eq!(
             (
-                lag.first_unexportable_row(later(0)),
+                lag.first_row_awaiting_replication(later(0)),
                 lag.first_unreplicated_row(),
                 lag.unreplicated_rows_and_lag(9, later(0)).0
             ),
@@ -299,16 +307,16 @@ mod tests {
         log.put(&mut lag, 1);
         assert_eq!(
             (
-                lag.first_unexportable_row(later(0)),
+                lag.first_row_awaiting_replication(later(0)),
                 lag.first_unreplicated_row(),
                 lag.unreplicated_rows_and_lag(1, later(0)).0
             ),
             (0, 0, 1)
         );
-        assert_eq!(lag.first_unexportable_row(later(2_100)), u64::MAX);
+        assert_eq!(lag.first_row_awaiting_replication(later(2_100)), u64::MAX);
         lag.note_no_holder(false);
         let alone = (
-            lag.first_unexportable_row(later(0)),
+            lag.first_row_awaiting_replication(later(0)),
             lag.first_unreplicated_row(),
             lag.unreplicated_rows_and_lag(1, later(0)).0,
         );

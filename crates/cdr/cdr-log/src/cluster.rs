@@ -29,7 +29,8 @@ pub trait ClusterAccess: Send + Sync + 'static {
     /// The encoding of queries for a node: the legacy one only if the node is known to need it.
     fn body_encoding_for(&self, node: NodeId) -> proto::BodyEncoding;
 
-    /// Sends a query to another node, which responds through [`Handle::receive_message`](crate::Handle::receive_message).
+    /// Sends a query to another node, which responds through
+    /// [`Handle::receive_message`](crate::Handle::receive_message).
     fn ask_node(&self, node: NodeId, question: Bytes, timeout: Duration) -> PeerResponseFuture<'_>;
 
     /// Which of these calls this node has taken over or may still take over.

@@ -51,8 +51,8 @@ impl EventConsumer {
         Ok(())
     }
 
-    /// Returns up to `limit` CDR rows after the last [`EventConsumer::advance_past_read`]. Only rows that can no longer be
-    /// withdrawn are returned. Blocks on the disk if the consumer is behind.
+    /// Returns up to `limit` CDR rows after the last [`EventConsumer::advance_past_read`]. Only rows that can no longer
+    /// be withdrawn are returned. Blocks on the disk if the consumer is behind.
     ///
     /// # Errors
     /// [`Error::Storage`].
@@ -64,7 +64,7 @@ impl EventConsumer {
         let own = self.own_origin();
         let mut buffers = CsvRowBuffers::default();
         let mut rows = Vec::new();
-        self.outbox.read_finished_rows(&mut reader, self.outbox.first_uncommitted_row(), |row| {
+        self.outbox.read_finished_rows(&mut reader, self.outbox.readable_row_limit(), |row| {
             let has_room = rows.len() < limit;
             if has_room {
                 rows.extend(row.cached_columns(&own, &mut buffers));
@@ -92,8 +92,8 @@ impl EventConsumer {
         (self.outbox.lock_state().event_cursor() != Some(next)).then_some(next)
     }
 
-    /// Releases the rows below a position from [`EventConsumer::advance_past_read`]. Until then, they are read again after a
-    /// restart, or by the node that inherits them.
+    /// Releases the rows below a position from [`EventConsumer::advance_past_read`]. Until then, they are read again
+    /// after a restart, or by the node that inherits them.
     ///
     /// # Errors
     /// [`Error::Storage`].

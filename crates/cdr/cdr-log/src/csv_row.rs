@@ -146,8 +146,8 @@ impl CsvRowBuffers {
                     self.push_value(format_args!("/api/v1/calls/{}/recording/audio", row.call));
                 }
                 Column::Recording => self.push_text(""),
-                Column::SellDeck => self.push_deck(sold),
-                Column::BuyDeck => self.push_deck(bought),
+                Column::SellDeck => self.push_rate_deck_name(sold),
+                Column::BuyDeck => self.push_rate_deck_name(bought),
                 Column::SellTerms => self.push_text(&charge_terms::format_terms(row, sold)),
                 Column::BuyTerms => self.push_text(&charge_terms::format_terms(row, bought)),
                 Column::LinkedCalls => {
@@ -211,7 +211,7 @@ impl CsvRowBuffers {
         }
     }
 
-    fn push_deck(&mut self, tariff: Option<&Tariff>) {
+    fn push_rate_deck_name(&mut self, tariff: Option<&Tariff>) {
         self.push_text(tariff.and_then(|tariff| tariff.basis).map_or("", |basis| basis.deck.as_str()));
     }
 }

@@ -39,12 +39,20 @@ pub struct SinkFeedHandle {
     progress: Arc<SinkFeedProgress>,
 }
 
+#[derive(Clone, Copy)]
+struct SinkPosition {
+    /// The first row that the sink does not have.
+    cursor: u64,
+    /// See [`SinkFeedHandle::complete_until`].
+    complete_until: Option<Wall>,
+}
+
 /// How far a sink has been fed.
 pub(crate) struct SinkFeedProgress {
     name: String,
     started: Wall,
-    /// The first row that the sink does not have, and [`SinkFeedHandle::complete_until`].
-    position: Mutex<(u64, Option<Wall>)>,
+
+    position: Mutex<SinkPosition>,
     /// The last published lag, which can be read while the log is blocked on its disk.
     lag_rows: AtomicU64,
 }
@@ -54,14 +62,14 @@ impl SinkFeedHandle {
     /// once in this process.
     #[must_use]
     pub fn complete_until(&self) -> Option<Wall> {
-        self.progress.position.lock().1
+        self.progress.position.lock().complete_until
     }
 }
 
 impl SinkFeedProgress {
     /// Publishes the lag. The feed's own thread cannot, because it may be blocked in its sink.
     pub(crate) fn publish_lag(&self, outbox: &Outbox) {
-        let (cursor, complete_until) = *self.position.lock();
+        let SinkPosition { cursor, complete_until } = *self.position.lock();
         let (rows, unreplicated) = {
             let state = outbox.lock_state();
             (state.log.next_row_number().saturating_sub(cursor), state.count_rows_beyond_replica(cursor))
@@ -113,6 +121,13 @@ impl Handle {
     }
 }
 
+/// The log's next row number at some time. Once the cursor reaches it, the sink is complete until that time.
+#[derive(Clone, Copy)]
+struct CompletenessGoal {
+    next_row: u64,
+    at: Wall,
+}
+
 /// The state of a feed's thread.
 pub(crate) struct SinkFeeder {
     outbox: Arc<Outbox>,
@@ -120,8 +135,7 @@ pub(crate) struct SinkFeeder {
     sink: Box<dyn Sink>,
     reader: ReaderCursor,
     progress: Arc<SinkFeedProgress>,
-    /// The log's next row number at some time. Once the cursor reaches it, the sink is complete until that time.
-    goal: Option<(u64, Wall)>,
+    goal: Option<CompletenessGoal>,
     /// The batch at the cursor, if it was read while the sink wrote the one before.
     prefetched_batch: Option<SinkBatch>,
 }
@@ -138,7 +152,7 @@ struct SinkBatch {
 impl SinkBatch {
     fn read_from_log(outbox: &Outbox, mut reader: ReaderCursor, most_rows: usize) -> Result<Self, Error> {
         let own = OriginNode { node: (*outbox.options.node).into(), site: (*outbox.options.site).into() };
-        let bound = outbox.first_invisible_row(true)?;
+        let bound = outbox.sync_and_get_readable_row_limit(true)?;
         let mut line = CsvRowBuffers::default();
         let mut rows = Vec::new();
         let mut has_more = false;
@@ -167,7 +181,7 @@ impl SinkFeeder {
         let progress = Arc::new(SinkFeedProgress {
             name,
             started,
-            position: Mutex::new((cursor, None)),
+            position: Mutex::new(SinkPosition { cursor, complete_until: None }),
             lag_rows: AtomicU64::new(0),
         });
         Ok(Self {
@@ -214,7 +228,7 @@ impl SinkFeeder {
     pub(crate) fn deliver_batch(&mut self) -> Result<bool, String> {
         let now = supervise::now().wall;
         let next_row = self.outbox.next_row_number();
-        let (goal, since) = *self.goal.get_or_insert((next_row, now));
+        let goal = *self.goal.get_or_insert(CompletenessGoal { next_row, at: now });
         let mut has_more = false;
         if self.reader.next_row_number() < next_row {
             let read = || SinkBatch::read_from_log(&self.outbox, self.reader.clone(), self.options.batch_rows);
@@ -230,11 +244,15 @@ impl SinkFeeder {
             self.prefetched_batch = ahead;
         }
         let mut position = self.progress.position.lock();
-        position.0 = self.reader.next_row_number();
-        if position.0 >= goal {
-            let is_complete = position.0 >= next_row;
-            position.1 = Some(if is_complete { now } else { since });
-            self.goal = (!is_complete).then_some((next_row, now));
+        position.cursor = self.reader.next_row_number();
+        if position.cursor >= goal.next_row {
+            if position.cursor >= next_row {
+                position.complete_until = Some(now);
+                self.goal = None;
+            } else {
+                position.complete_until = Some(goal.at);
+                self.goal = Some(CompletenessGoal { next_row, at: now });
+            }
         }
         Ok(has_more)
     }

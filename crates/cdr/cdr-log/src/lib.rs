@@ -2,10 +2,10 @@
 //! receives rows, and queries other nodes through [`ClusterAccess`].
 //!
 //! A row is in the [log] before the message it accounts for is sent. A thread writes it at once, which survives a
-//! process crash, and it is synced in groups every [`DISK_SYNC_INTERVAL`], which survives a machine crash. Another node holds a replica
-//! ([`replication`]), which survives disk loss; a row is exported only once it is replicated or the wait has timed out. The
-//! CSV export is the log's first [reader](outbox::reader), and its cursor passes a row when the file containing it is
-//! closed, synced and renamed.
+//! process crash, and it is synced in groups every [`DISK_SYNC_INTERVAL`], which survives a machine crash. Another node
+//! holds a replica ([`replication`]), which survives disk loss; a row is exported only once it is replicated or the
+//! wait has timed out. The CSV export is the log's first [reader](outbox::reader), and its cursor passes a row when the
+//! file containing it is closed, synced and renamed.
 
 mod audio_columns;
 mod backlog;
@@ -112,7 +112,7 @@ pub struct Handle {
 impl Handle {
     /// Opens this node's CDR store. Calls that were active when an earlier process died get their final CDR
     /// (`ended_by = switch`), unless another node took them over. A standalone node writes these CDRs immediately; a
-    /// cluster node first queries the others, see [`Handle::merge_observations`].
+    /// cluster node first queries the others, see [`Handle::start_merging_orphans`].
     ///
     /// # Errors
     /// [`Error::Storage`] if the directory cannot be opened.
@@ -121,7 +121,7 @@ impl Handle {
         let file_every = options.file_every;
         let outbox = Arc::new(Outbox::open(options)?);
         outbox.forget_expired_takeovers(supervise::now().wall)?;
-        let orphans = outbox.lock_state().find_orphans()?;
+        let orphans = outbox.lock_state().load_orphans_and_set_end_times()?;
         if alone {
             outbox.close_orphans()?;
         }
@@ -154,7 +154,7 @@ impl Handle {
         match record {
             CdrOperation::Open(row) => self.outbox.put_open_row(row)?,
             CdrOperation::Revise(row) if row.reason.is_empty() => self.outbox.put_open_row(row)?,
-            CdrOperation::End(row) | CdrOperation::Revise(row) => self.outbox.put_ended_row(row)?,
+            CdrOperation::End(row) | CdrOperation::Revise(row) => self.outbox.store_provisional_end_time(row)?,
             CdrOperation::Close(row) => return self.outbox.put_closed_row(row),
         }
         self.outbox.writer.wait_briefly_for_write();
@@ -166,8 +166,8 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::store_cdr`].
-    pub fn hold_row(&self, row: &call_record::CdrRow) -> Result<(), Error> {
-        self.outbox.put_held(row)
+    pub fn store_provisional_row(&self, row: &call_record::CdrRow) -> Result<(), Error> {
+        self.outbox.store_provisional_row(row)
     }
 
     /// Gives up a call that another node may have taken over. The call's provisional CDR rows are kept until it is
@@ -177,7 +177,8 @@ impl Handle {
     }
 
     /// Stores a call's final CDR row without releasing it for export, because the standby node may still take the call
-    /// over. The row stays provisional until [`Handle::finalise_deferred_row`] or [`Handle::abandon_call`]. Requires the lease.
+    /// over. The row stays provisional until [`Handle::finalise_deferred_row`] or [`Handle::abandon_call`]. Requires
+    /// the lease.
     ///
     /// # Errors
     /// As [`Handle::store_cdr`].
@@ -197,7 +198,7 @@ impl Handle {
     /// Whether the call has ended on this node, but its final CDR row is held back because the standby node may still
     /// take the call over.
     #[must_use]
-    pub fn is_deferred(&self, call: call_record::CallId) -> bool {
+    pub fn has_deferred_final_row(&self, call: call_record::CallId) -> bool {
         self.outbox.lock_state().deferred.contains_key(&call)
     }
 
@@ -216,39 +217,39 @@ impl Handle {
     /// Whether these nodes have been asked for their replicas of the CDRs that this node wrote before it restarted.
     /// None of those CDRs may be closed until they have.
     #[must_use]
-    pub fn has_recovered_earlier_rows(&self, nodes: impl IntoIterator<Item = placement::NodeId>) -> bool {
-        nodes.into_iter().all(|node| self.outbox.has_asked(node))
+    pub fn has_asked_nodes_for_replicas(&self, nodes: impl IntoIterator<Item = placement::NodeId>) -> bool {
+        nodes.into_iter().all(|node| self.outbox.has_asked_node_for_replica(node))
     }
 
     /// The number of calls of which this node has rows to merge, including calls that continue on another node.
     #[must_use]
-    pub fn observation_count(&self) -> usize {
+    pub fn count_calls_with_orphaned_rows(&self) -> usize {
         self.outbox.lock_state().orphans.len()
     }
 
     /// The number of calls whose open CDR rows are waiting for a decision on which node closes them.
     #[must_use]
-    pub fn waiting_call_count(&self) -> usize {
+    pub fn undecided_call_count(&self) -> usize {
         self.outbox.lock_state().orphans.values().filter(|rows| rows.iter().any(|row| !row.is_continued)).count()
     }
 
     /// How many times the call had been taken over when this node last handled it; `None` if this node has no undecided
     /// CDR rows for the call.
     #[must_use]
-    pub fn waiting_takeovers(&self, call: call_record::CallId) -> Option<u32> {
-        self.outbox.lock_state().waiting_takeovers(call)
+    pub fn takeover_count_of_undecided_call(&self, call: call_record::CallId) -> Option<u32> {
+        self.outbox.lock_state().takeover_count_of_undecided_call(call)
     }
 
     /// The duration in the call's undecided final CDR row, if this node has one.
     #[must_use]
-    pub fn waiting_duration_ms(&self, call: call_record::CallId) -> Option<u64> {
-        self.outbox.lock_state().waiting_duration_ms(call)
+    pub fn duration_ms_of_undecided_call(&self, call: call_record::CallId) -> Option<u64> {
+        self.outbox.lock_state().duration_ms_of_undecided_call(call)
     }
 
     /// Whether this node has an undecided final CDR row of the call, which a party has ended.
     #[must_use]
-    pub fn has_waiting_hangup(&self, call: call_record::CallId) -> bool {
-        self.outbox.lock_state().has_waiting_hangup(call)
+    pub fn has_undecided_hangup_row(&self, call: call_record::CallId) -> bool {
+        self.outbox.lock_state().has_undecided_hangup_row(call)
     }
 
     /// Deletes the open rows of a call that certainly continues on another node.
@@ -261,8 +262,8 @@ impl Handle {
 
     /// Whether this node has written the call's final row in the last few days, after a takeover or a failure.
     #[must_use]
-    pub fn has_published(&self, call: call_record::CallId) -> bool {
-        self.outbox.lock_state().has_published(call)
+    pub fn has_written_final_row(&self, call: call_record::CallId) -> bool {
+        self.outbox.lock_state().has_written_final_row(call)
     }
 
     /// Whether this node took the call over in the last few days and has not lost it to another node since.
@@ -280,8 +281,8 @@ impl Handle {
     /// Whether another node took the call over from this one in the last few seconds. A node that is asking all members
     /// for the call may then have asked the new owner before the call arrived there.
     #[must_use]
-    pub fn was_call_just_taken_over(&self, call: call_record::CallId) -> bool {
-        self.outbox.lock_state().was_call_just_taken_over(call, supervise::now().wall)
+    pub fn was_call_just_lost_to_takeover(&self, call: call_record::CallId) -> bool {
+        self.outbox.lock_state().was_call_just_lost_to_takeover(call, supervise::now().wall)
     }
 
     /// Whether the current process took the call over and has not lost it since.
@@ -293,9 +294,10 @@ impl Handle {
     /// Whether it is still undecided which node closes this call's CDRs. That is so if the call may be in a removed
     /// node's replica held here, or another node has only just taken it over from this one.
     #[must_use]
-    pub fn is_undecided(&self, replicated: &placement::Cluster, call: call_record::CallId) -> bool {
+    pub fn is_cdr_owner_undecided(&self, replicated: &placement::Cluster, call: call_record::CallId) -> bool {
         let state = self.outbox.lock_state();
-        state.replicas.is_undecided(replicated, call) || state.was_call_just_taken_over(call, supervise::now().wall)
+        state.replicas.may_removed_node_replica_hold_call(replicated, call)
+            || state.was_call_just_lost_to_takeover(call, supervise::now().wall)
     }
 
     /// Whether the charges of all CDR rows left here by earlier processes and removed nodes are posted to the ledger.
@@ -304,9 +306,9 @@ impl Handle {
         self.outbox.lock_state().has_posted_earlier_rows()
     }
 
-    /// Prepares this node for removal from the cluster. Pauses the CSV export for [`NODE_REMOVAL_EXPORT_PAUSE`], because the node that holds
-    /// the replica will export the same rows. Then waits briefly for the replica to catch up, and returns whether it
-    /// did.
+    /// Prepares this node for removal from the cluster. Pauses the CSV export for [`NODE_REMOVAL_EXPORT_PAUSE`],
+    /// because the node that holds the replica will export the same rows. Then waits briefly for the replica to catch
+    /// up, and returns whether it did.
     pub async fn prepare_for_removal(&self) -> bool {
         let (reply, held) = tokio::sync::oneshot::channel();
         if !self.mailbox.cast(CdrActorMessage::Hold(reply)) || held.await.is_err() {
@@ -329,7 +331,8 @@ impl Handle {
         self.outbox.lock_state().is_disowned = true;
     }
 
-    /// Whether CDRs are being stored in time and there is space for a new call's. Cheap, because it is checked for every call.
+    /// Whether CDRs are being stored in time and there is space for a new call's. Cheap, because it is checked for
+    /// every call.
     #[must_use]
     pub fn can_store_new_call(&self) -> bool {
         self.outbox.can_store_new_call()
@@ -361,16 +364,17 @@ impl Handle {
 
     /// Receives the [ID](mirror) of each new CSV file.
     #[must_use]
-    pub fn new_files(&self) -> tokio::sync::broadcast::Receiver<String> {
+    pub fn subscribe_to_new_csv_files(&self) -> tokio::sync::broadcast::Receiver<String> {
         self.outbox.new_files.subscribe()
     }
 
-    /// Reports the ID of the newest CSV file that has a mirror, or an empty one. The rows of later files stay replicated.
+    /// Reports the ID of the newest CSV file that has a mirror, or an empty one. The rows of later files stay
+    /// replicated.
     ///
     /// # Errors
     /// [`Error::Storage`].
-    pub fn note_mirrored(&self, series: &str, newest: &str) -> Result<(), Error> {
-        self.outbox.lock_state().note_mirrored(series, newest)
+    pub fn note_csv_files_mirrored(&self, series: &str, newest: &str) -> Result<(), Error> {
+        self.outbox.lock_state().note_csv_files_mirrored(series, newest)
     }
 
     /// The directory of the CSV files.
@@ -381,8 +385,8 @@ impl Handle {
 
     /// The time before which CSV files have been removed from the directory, if any were. Reads the directory.
     #[must_use]
-    pub fn collected_before(&self) -> Option<String> {
-        let has_written = self.outbox.lock_state().first_unexported_file_row() > 0;
+    pub fn csv_files_removed_before(&self) -> Option<String> {
+        let has_written = self.outbox.lock_state().first_unexported_row() > 0;
         match read::find_oldest_file(&self.csv_directory()).ok()? {
             Some((time, first)) => (first > 0).then_some(time),
             None => has_written.then(|| csv_row::time_text(supervise::now().wall)),
@@ -408,7 +412,7 @@ impl Handle {
     ///
     /// # Errors
     /// [`Error::Spawn`].
-    pub async fn spawn_copying(
+    pub async fn spawn_replicator(
         &self,
         cluster: Arc<dyn Ledger>,
         supervisor: ractor::ActorCell,
@@ -606,7 +610,7 @@ impl Actor for CdrActor {
     ) -> Result<(), ActorProcessingErr> {
         let outbox = Arc::clone(&state.handle.outbox);
         let deadline = supervise::now().mono + backlog::REPLICATION_TIMEOUT;
-        let waits = |now| now < deadline && outbox.lock_state().backlog.first_unexportable_row(now) != u64::MAX;
+        let waits = |now| now < deadline && outbox.lock_state().backlog.first_row_awaiting_replication(now) != u64::MAX;
         while waits(supervise::now().mono) {
             tokio::time::sleep(REPLICA_POLL_INTERVAL).await;
         }

@@ -58,6 +58,12 @@ const MAX_LOG_BYTES: u64 = 8 << 30;
 #[cfg(test)]
 const MAX_LOG_BYTES: u64 = 1 << 20;
 
+/// An unsynced entry that adds finished rows.
+struct UnsyncedRows {
+    entry: u64,
+    first_row: u64,
+}
+
 /// The CDR log and its in-memory table.
 #[derive(Default)]
 pub(crate) struct Log {
@@ -85,8 +91,8 @@ pub(crate) struct Log {
     /// The number of the next finished row.
     next_row: u64,
     pub(crate) recent_rows: RecentRows,
-    /// For each unsynced entry that adds finished rows, its number and that of its first row.
-    unsynced_rows: VecDeque<(u64, u64)>,
+
+    unsynced_rows: VecDeque<UnsyncedRows>,
     /// The numbers of the finished CDR rows that were deleted again before any reader consumed them. Readers skip them.
     withdrawn: BTreeSet<u64>,
     /// The key from which the log's in-memory table still has to be rewritten into the active segment.
@@ -129,7 +135,8 @@ impl SegmentInfo {
 }
 
 impl Log {
-    /// Replays the segments of earlier processes. Nothing can be written until a segment is [started](Self::activate_segment).
+    /// Replays the segments of earlier processes. Nothing can be written until a segment is
+    /// [started](Self::activate_segment).
     pub(crate) fn open(folder: &SegmentDir, is_failing: Arc<AtomicBool>) -> Result<Self, Error> {
         let mut log = Self { is_failing, ..Self::default() };
         let mut former = None;
@@ -207,7 +214,7 @@ impl Log {
         let entry = self.queue_entry(&batch.0)?;
         note(&entry, &batch.0);
         if let Some((first_row, _)) = batch.0.iter().find_map(KeyValueOp::finished_row) {
-            self.unsynced_rows.push_back((self.next_entry - 1, first_row));
+            self.unsynced_rows.push_back(UnsyncedRows { entry: self.next_entry - 1, first_row });
         }
         batch.0.into_iter().for_each(|op| self.apply_to_table(op));
         Ok(())
@@ -218,7 +225,7 @@ impl Log {
             return Err(storage_error("too many writes are waiting for the disk"));
         }
         let entry = encode(self.next_entry, self.first_unsynced, changes)?;
-        if self.is_behind() {
+        if self.has_no_writable_segment() {
             metrics::counter!("tandem_cdr_failed_total").increment(1);
         }
         self.next_entry += 1;
@@ -309,7 +316,7 @@ impl Log {
     }
 
     /// Whether some entries exist only in memory.
-    pub(crate) const fn is_behind(&self) -> bool {
+    pub(crate) const fn has_no_writable_segment(&self) -> bool {
         self.file.is_none()
     }
 
@@ -319,7 +326,7 @@ impl Log {
     }
 
     /// The number of the next entry.
-    pub(crate) const fn next_entry(&self) -> u64 {
+    pub(crate) const fn next_entry_number(&self) -> u64 {
         self.next_entry
     }
 
@@ -334,8 +341,8 @@ impl Log {
     }
 
     /// The finished rows below this number are synced.
-    pub(crate) fn synced_rows(&self) -> u64 {
-        self.unsynced_rows.front().map_or(self.next_row, |(_, first_row)| *first_row)
+    pub(crate) fn first_unsynced_row(&self) -> u64 {
+        self.unsynced_rows.front().map_or(self.next_row, |rows| rows.first_row)
     }
 
     /// Frees the finished rows in memory that their readers have consumed.
@@ -352,8 +359,10 @@ impl Log {
             self.first_unsynced += 1;
             self.recent_bytes -= entry.len();
         }
-        while self.unsynced_rows.pop_front_if(|(entry, _)| *entry < self.first_unsynced).is_some() {}
-        if !self.is_behind() && self.recent_bytes <= BACKPRESSURE_BYTES && self.is_failing.swap(false, Ordering::AcqRel)
+        while self.unsynced_rows.pop_front_if(|rows| rows.entry < self.first_unsynced).is_some() {}
+        if !self.has_no_writable_segment()
+            && self.recent_bytes <= BACKPRESSURE_BYTES
+            && self.is_failing.swap(false, Ordering::AcqRel)
         {
             tracing::info!("cdr: storage has recovered; this process lost no CDRs");
         }
@@ -376,12 +385,12 @@ impl Log {
 
     /// The entries that may exist only in memory.
     pub(crate) fn unwritten_entries(&self) -> impl Iterator<Item = &Bytes> {
-        let on_disk = if self.is_behind() { 0 } else { self.first_unwritten - self.first_unsynced };
+        let on_disk = if self.has_no_writable_segment() { 0 } else { self.first_unwritten - self.first_unsynced };
         self.unsynced_entries.iter().skip(usize::try_from(on_disk).unwrap_or(usize::MAX))
     }
 
     /// Allocates the next segment number, and estimates the segment's initial size.
-    pub(crate) fn next_segment(&mut self) -> (u64, u64) {
+    pub(crate) fn allocate_segment_number(&mut self) -> (u64, u64) {
         self.last_number += 1;
         (self.last_number, self.recent_bytes as u64 + self.table_bytes)
     }
@@ -428,7 +437,7 @@ impl Log {
 
     /// Whether the active segment is long enough that a new one should be started.
     pub(crate) fn is_active_segment_full(&self) -> bool {
-        !self.is_behind()
+        !self.has_no_writable_segment()
             && self.last_segment().is_some_and(|(_, last)| last.bytes > SEGMENT_BYTES.max(2 * self.table_bytes))
     }
 
@@ -442,7 +451,7 @@ impl Log {
     /// earlier segment could bring back the provisional CDR of an ended call.
     pub(crate) fn copy_next_table_range(&mut self) -> Result<bool, Error> {
         let Some(from) = self.table_copy_cursor.clone() else { return Ok(false) };
-        if self.is_behind() {
+        if self.has_no_writable_segment() {
             return Ok(false);
         }
         let mut page = Vec::new();
@@ -493,16 +502,16 @@ impl Log {
 
     /// All readers have consumed the finished rows below this number.
     fn first_unconsumed_row(&self) -> u64 {
-        let readers = self.entries_from(b"c").take_while(|(key, _)| key.starts_with(b"c"));
+        let readers = self.table_entries_from(b"c").take_while(|(key, _)| key.starts_with(b"c"));
         readers
             .map(|(_, value)| number_of(value))
-            .chain(self.first_unmirrored())
+            .chain(self.first_unmirrored_row())
             .fold(self.reader_cursor(CSV_READER_NAME), u64::min)
     }
 
     /// The first row of the oldest CSV file that waits for its mirror.
-    pub(crate) fn first_unmirrored(&self) -> Option<u64> {
-        file_number(self.entries_from(&file_key(0)).next()?.0)
+    pub(crate) fn first_unmirrored_row(&self) -> Option<u64> {
+        file_number(self.table_entries_from(&file_key(0)).next()?.0)
     }
 
     /// A reader's cursor: its first unconsumed finished row.
@@ -536,13 +545,13 @@ impl Log {
     }
 
     /// Iterates over the log's in-memory table in order from `key`. Excludes finished rows.
-    pub(crate) fn entries_from<'l>(&'l self, key: &[u8]) -> impl Iterator<Item = (&'l [u8], &'l [u8])> + use<'l> {
+    pub(crate) fn table_entries_from<'l>(&'l self, key: &[u8]) -> impl Iterator<Item = (&'l [u8], &'l [u8])> + use<'l> {
         let there = self.table.range::<[u8], _>((Bound::Included(key), Bound::Unbounded));
         there.map(|(key, value)| (key.as_slice(), &**value))
     }
 
     /// The last key in the log's in-memory table that sorts before `key`.
-    pub(crate) fn last_before(&self, key: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn last_key_before(&self, key: &[u8]) -> Option<&[u8]> {
         self.table.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(key))).next_back().map(|(key, _)| key.as_slice())
     }
 }

@@ -84,7 +84,7 @@ impl CsvMirrors {
     ///
     /// # Errors
     /// The disk fails.
-    pub fn own_series(&self, node: &str) -> io::Result<String> {
+    pub fn load_or_create_own_series_name(&self, node: &str) -> io::Result<String> {
         let stored = unless_absent(fs::read_to_string(self.root.join(OWN_CSV_SERIES_NAME_FILE)))?;
         if let Some(series) = stored.filter(|series| writer_of_series(series) == node) {
             return Ok(series);
@@ -316,7 +316,7 @@ mod tests {
             fs::write(source.join(csv_file::name("a", "20260101T000000Z", first)), content).unwrap();
         }
         let ids = list_file_ids(source).unwrap();
-        let series = mirrors.own_series("a").unwrap();
+        let series = mirrors.load_or_create_own_series_name("a").unwrap();
         let newer = select_file_ids(source, |id| id > ids[0].as_str()).unwrap();
         assert_eq!(newer, CsvFileListing { files: 2, oldest: ids[0].clone(), selected: ids[1..].into() });
         let apply = |after: &str, pieces: &[CsvFileChunk], keep_from: Option<&str>| {
@@ -344,6 +344,9 @@ mod tests {
             CsvMirrorSummary { newest: ids[1].clone(), files: 1, bytes: MAX_MIRROR_UPDATE_BYTES }
         );
         assert_eq!((apply("", &[], Some(MAX_FILE_ID_SENTINEL)), folder.exists()), (Some(String::new()), false));
-        assert!(mirrors.mirror_directory("../a~1").is_err() && mirrors.own_series("a").unwrap() == series);
+        assert!(
+            mirrors.mirror_directory("../a~1").is_err()
+                && mirrors.load_or_create_own_series_name("a").unwrap() == series
+        );
     }
 }

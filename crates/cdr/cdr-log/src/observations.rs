@@ -62,11 +62,11 @@ impl Drop for CallMergeGuard<'_> {
 }
 
 impl CallMergeGuard<'_> {
-    fn has_history(&self) -> bool {
+    fn all_nodes_have_history(&self) -> bool {
         self.replies.iter().all(|(_, reply)| reply.merge.as_ref().is_some_and(|state| state.stored.is_some()))
     }
 
-    fn is_published(&self, call: CallId) -> bool {
+    fn has_any_node_written_final_row(&self, call: CallId) -> bool {
         self.replies.iter().filter_map(|(_, reply)| reply.merge.as_ref()).any(|state| state.published.contains(&call))
     }
 }
@@ -78,13 +78,13 @@ impl Handle {
     }
 
     /// Tells the log whether this node lacks its lease. The rows that it holds back are then listed in a file.
-    pub fn set_cut_off(&self, is_cut_off: bool) {
+    pub fn set_lease_missing(&self, is_cut_off: bool) {
         self.outbox.is_cut_off.store(is_cut_off, Ordering::Relaxed);
     }
 
     /// Starts merging this node's orphaned rows in the background, if it has any and is not doing so yet.
-    pub fn merge_observations(&self, cluster: Arc<dyn ClusterAccess>) {
-        if self.observation_count() == 0 || !cluster.has_finished_starting() {
+    pub fn start_merging_orphans(&self, cluster: Arc<dyn ClusterAccess>) {
+        if self.count_calls_with_orphaned_rows() == 0 || !cluster.has_finished_starting() {
             return;
         }
         let Ok(mut warned) = Arc::clone(&self.merger.round).try_lock_owned() else { return };
@@ -92,7 +92,7 @@ impl Handle {
         supervise::spawn(async move {
             let merged = supervise::catch_panic("cdr_takeover", records.merge_orphans(&*cluster)).await;
             let now = supervise::now().mono;
-            let calls = records.waiting_call_count();
+            let calls = records.undecided_call_count();
             if let Some(Err(why)) = merged
                 && calls > 0
                 && warned.is_none_or(|last| now.since(last) >= UNMERGED_CALLS_WARNING_INTERVAL)
@@ -126,12 +126,12 @@ impl Handle {
             by_call.entry(call).or_default().push(found);
         }
         for calls in Vec::from_iter(by_call.keys().copied()).chunks(MAX_CALLS_PER_MERGE_QUERY) {
-            let claim = self.claim_calls(cluster, calls).await?;
-            if !claim.has_history() {
+            let claim = self.claim_calls_for_merge(cluster, calls).await?;
+            if !claim.all_nodes_have_history() {
                 return Err("a node needs an upgrade, or has the history switched off".to_owned());
             }
             let observed = Vec::from_iter(claim.calls.iter().filter_map(|call| by_call.remove_entry(call)));
-            let mut known = self.known_rows(cluster, &claim, &history, &observed).await?;
+            let mut known = self.fetch_existing_rows_of_calls(cluster, &claim, &history, &observed).await?;
             for (call, rows) in observed {
                 let added = self.rows_to_add(known.remove(&call).unwrap_or_default(), rows);
                 self.outbox
@@ -150,15 +150,15 @@ impl Handle {
     async fn merge_orphans(&self, cluster: &dyn ClusterAccess) -> Result<(), String> {
         let calls = Vec::from_iter(self.outbox.lock_state().orphans.keys().copied());
         for calls in calls.chunks(MAX_CALLS_PER_MERGE_QUERY) {
-            let claim = self.claim_calls(cluster, calls).await?;
+            let claim = self.claim_calls_for_merge(cluster, calls).await?;
             let observed =
                 Vec::from_iter(claim.calls.iter().map(|call| (*call, self.outbox.lock_state().orphaned_rows(*call))));
             let mut history = None;
             let mut known = BTreeMap::new();
-            if claim.has_history() && !self.outbox.options.is_standalone {
+            if claim.all_nodes_have_history() && !self.outbox.options.is_standalone {
                 // The history starts after the call path, and stops before it.
                 let Some(running) = self.merger.history.lock().as_ref().and_then(Weak::upgrade) else { return Ok(()) };
-                known = self.known_rows(cluster, &claim, history.insert(running), &observed).await?;
+                known = self.fetch_existing_rows_of_calls(cluster, &claim, history.insert(running), &observed).await?;
             }
             for (call, rows) in observed {
                 // A removed node's replica may have added rows meanwhile.
@@ -169,7 +169,8 @@ impl Handle {
                 let is_covered =
                     |history: &Arc<dyn CallIndex>| rows.iter().all(|row| history.covers(&self.columns_of_row(row)));
                 let is_certain = known.iter().any(Cdr::is_final) || history.as_ref().is_some_and(is_covered);
-                let rows = if is_certain { rows } else { certainly_new(rows, claim.is_published(call)) };
+                let rows =
+                    if is_certain { rows } else { certainly_new(rows, claim.has_any_node_written_final_row(call)) };
                 let added = self.rows_to_add(known, rows);
                 self.outbox.lock_state().replace_orphans(call, &added).map_err(|error| error.to_string())?;
             }
@@ -208,11 +209,15 @@ impl Handle {
     }
 
     /// Claims those of `calls` that are over on all nodes, and of which no other node has a truer observation.
-    async fn claim_calls(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> Result<CallMergeGuard<'_>, String> {
+    async fn claim_calls_for_merge(
+        &self,
+        cluster: &dyn ClusterAccess,
+        calls: &[CallId],
+    ) -> Result<CallMergeGuard<'_>, String> {
         let mut claim = CallMergeGuard { outbox: &self.outbox, calls: calls.to_vec(), replies: Vec::new() };
         // The second round also finds a call that has moved to a node after that node's first reply.
         for _ in 0..2 {
-            claim.replies = self.ask_all(cluster, &claim.calls).await?;
+            claim.replies = self.ask_all_nodes_for_claims(cluster, &claim.calls).await?;
             let replies = &claim.replies;
             let mut free = Vec::new();
             for (index, call) in claim.calls.iter().enumerate() {
@@ -247,7 +252,7 @@ impl Handle {
     }
 
     /// All rows that the observed calls have, in any log or in the history.
-    async fn known_rows(
+    async fn fetch_existing_rows_of_calls(
         &self,
         cluster: &dyn ClusterAccess,
         claim: &CallMergeGuard<'_>,
@@ -280,7 +285,11 @@ impl Handle {
         Ok(known)
     }
 
-    async fn ask_all(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> Result<TakeoverClaimsByNode, String> {
+    async fn ask_all_nodes_for_claims(
+        &self,
+        cluster: &dyn ClusterAccess,
+        calls: &[CallId],
+    ) -> Result<TakeoverClaimsByNode, String> {
         let mut replies = Vec::new();
         for node in self.other_members(cluster).into_iter().chain([cluster.own_node_id()]) {
             replies.push((node, self.ask_for_claims(cluster, node, calls).await?));
@@ -310,7 +319,7 @@ impl Handle {
     }
 
     /// This node's reply to another that is about to merge these calls.
-    pub(crate) fn merge_claims(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> TakeoverClaims {
+    pub(crate) fn answer_merge_query(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> TakeoverClaims {
         let merging =
             Vec::from_iter(calls.iter().copied().filter(|call| self.outbox.lock_state().merging.contains(call)));
         let mut claims = self.own_claims(cluster, calls);
@@ -328,14 +337,16 @@ impl Handle {
             .replicas_to_take_over(&replicated)
             .iter()
             .any(|(node, _)| !is_former(*node));
-        let may_find_rows = is_inheriting || !self.has_recovered_earlier_rows(self.other_members(cluster));
+        let may_find_rows = is_inheriting || !self.has_asked_nodes_for_replicas(self.other_members(cluster));
         for call in calls.iter().copied() {
             let has_call = cluster.has_call(call);
             let state = self.outbox.lock_state();
-            let is_busy =
-                may_find_rows || has_call || state.is_open(call) || state.replicas.is_undecided(&replicated, call);
+            let is_busy = may_find_rows
+                || has_call
+                || state.has_open_final_row(call)
+                || state.replicas.may_removed_node_replica_hold_call(&replicated, call);
             merge.busy.extend(is_busy.then_some(call));
-            merge.published.extend(state.has_published(call).then_some(call));
+            merge.published.extend(state.has_written_final_row(call).then_some(call));
             let observations = state.orphaned_rows(call);
             drop(state);
             merge.ranks.push(observations.iter().map(|row| cdr::rank(&self.columns_of_row(row))).max().unwrap_or(0));

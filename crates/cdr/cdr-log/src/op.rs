@@ -57,7 +57,7 @@ const ROW_KEY_BYTES: usize = 10;
 
 impl KeyValueOp {
     /// Whether the change affects only what is replicated: rows, and the descriptions of unmirrored files.
-    pub(crate) fn changes_replicated_rows(&self) -> bool {
+    pub(crate) fn changes_only_replicated_rows(&self) -> bool {
         let is_row = |key: &[u8]| matches!(key, [b'o' | b'q' | b'r', ..]) && key.len() <= ROW_KEY_BYTES;
         match self {
             Self::Put(key, _) | Self::Delete(key) => is_row(key),

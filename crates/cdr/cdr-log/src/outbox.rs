@@ -43,8 +43,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use writer::{SegmentWriter, WriterState};
 
-/// The tolerated difference between the wall clock and [`Outbox::steady_wall_time`], in milliseconds. A crash adds it to the
-/// billed time.
+/// The tolerated difference between the wall clock and [`Outbox::steady_wall_time`], in milliseconds. A crash adds it
+/// to the billed time.
 const MAX_WALL_CLOCK_DRIFT_MS: u64 = 20;
 const HEARTBEAT_KEY: &[u8] = b"h";
 /// The disk space reserved for each established call's final CDR. `BASE_DISK_RESERVE_BYTES` covers all other writes
@@ -85,6 +85,12 @@ pub(crate) struct WriteSignals {
     pub(crate) replication: Notify,
 }
 
+/// How far another node has mirrored this node's CSV files.
+struct MirroredFiles {
+    series: String,
+    newest_id: String,
+}
+
 /// The outbox's mutable state.
 pub(crate) struct OutboxState {
     pub(crate) log: Log,
@@ -113,8 +119,8 @@ pub(crate) struct OutboxState {
     pub(crate) is_disowned: bool,
     /// The most exported rows that stay in the replica for sinks that are behind.
     pub(crate) sink_backlog_limit: u64,
-    /// The series of this node's CSV files, and the ID of the newest that is mirrored; `None` if nothing mirrors them.
-    mirrored: Option<(String, String)>,
+    /// `None` if nothing mirrors this node's CSV files.
+    mirrored: Option<MirroredFiles>,
     /// The teardowns that earlier processes have left.
     left_teardowns: Vec<Vec<u8>>,
     writer: WriterState,
@@ -190,8 +196,8 @@ impl Outbox {
         if outbox.disk.may_block() {
             migration::migrate_legacy_outbox(&outbox, &folder)?;
         }
-        outbox.lock_state().read_table()?;
-        outbox.find_teardowns();
+        outbox.lock_state().load_persisted_state()?;
+        outbox.load_earlier_teardowns();
         outbox.resume_after_last_file()?;
         Ok(outbox)
     }
@@ -263,7 +269,7 @@ impl Outbox {
 
     /// Stores a call's end time in its provisional CDR row without finalising the row, because another node may have
     /// taken over the call. Whichever node finalises the row uses this end time.
-    pub(crate) fn put_ended_row(&self, row: &CdrRow) -> Result<(), Error> {
+    pub(crate) fn store_provisional_end_time(&self, row: &CdrRow) -> Result<(), Error> {
         let mut state = self.lock_state();
         let Some(open) = state.open.rows.get(&name_of(row)).copied() else { return Ok(()) };
         let mut batch = KeyValueBatch::default();
@@ -271,16 +277,17 @@ impl Outbox {
         state.write_batch(batch)
     }
 
-    /// Stores a finished row provisionally, because another node may write the same row; see [`crate::Handle::hold_row`].
-    pub(crate) fn put_held(&self, row: &CdrRow) -> Result<(), Error> {
-        self.lock_state().hold_row(row)
+    /// Stores a finished row provisionally, because another node may write the same row; see
+    /// [`crate::Handle::store_provisional_row`].
+    pub(crate) fn store_provisional_row(&self, row: &CdrRow) -> Result<(), Error> {
+        self.lock_state().store_provisional_row(row)
     }
 
     /// Stores a call's final row without finalising it yet; see [`crate::Handle::defer_final_row`].
     pub(crate) fn defer_final_row(&self, mut row: Box<CdrRow>) -> Result<(), Error> {
         let mut state = self.lock_state();
         row.extension.is_ended_under_lease = row.answered.is_some() && row.ended_by == EndedBy::Switch;
-        let held = state.hold_row(&row);
+        let held = state.store_provisional_row(&row);
         state.deferred.insert(row.call, row);
         held
     }
@@ -308,7 +315,7 @@ impl OpenRowIndex {
     /// After a failed attempt, builds the CDR row that becomes the call's final one if the process crashes now, because
     /// every call that has rows needs a final one. Returns `None` if the call already has a provisional row from being
     /// answered, or if `row` is itself final.
-    fn after_attempt(&mut self, row: &CdrRow) -> Option<(u64, CdrRow)> {
+    fn build_fallback_final_row(&mut self, row: &CdrRow) -> Option<(u64, CdrRow)> {
         if row.is_final || row.answered.is_some() {
             return None;
         }
@@ -357,13 +364,13 @@ impl OutboxState {
     }
 
     /// Loads the state, other than open rows, left by earlier processes.
-    fn read_table(&mut self) -> Result<(), Error> {
+    fn load_persisted_state(&mut self) -> Result<(), Error> {
         self.replicas = ReplicaIndex::load_from_log(&self.log)?;
         self.ownership = OutboxOwnership::load_from_log(&self.log)?;
         self.recovery = RecoveryProgress::new(self.cdrs_complete_until()?);
         self.posted_rows = PostedRows::new(self.log.next_row_number());
         // Continue numbering after the open rows of earlier processes.
-        self.open.last = self.log.last_before(b"p").and_then(open_number).unwrap_or(0);
+        self.open.last = self.log.last_key_before(b"p").and_then(open_number).unwrap_or(0);
         Ok(())
     }
 
@@ -374,13 +381,14 @@ impl OutboxState {
         }
         self.write_signals.sync.notify_one();
         self.write_signals.replication.notify_one();
-        self.write_before_sync(batch)?;
+        self.write_batch_without_waking(batch)?;
         self.start_writing();
         Ok(())
     }
 
-    /// As [`Self::write_batch`], for a caller that [syncs](Outbox::sync_written_entries) next, and so needs to wake no other task or thread.
-    fn write_before_sync(&mut self, batch: KeyValueBatch) -> Result<(), Error> {
+    /// As [`Self::write_batch`], for a caller that [syncs](Outbox::sync_written_entries) next, and so needs to wake no
+    /// other task or thread.
+    fn write_batch_without_waking(&mut self, batch: KeyValueBatch) -> Result<(), Error> {
         self.log.append_batch(batch, |entry, changes| self.backlog.add_entry(entry, changes))
     }
 
@@ -394,13 +402,13 @@ impl OutboxState {
     }
 
     /// Stores a finished CDR row as an open one, so that it is not exported yet.
-    fn hold_row(&mut self, row: &CdrRow) -> Result<(), Error> {
+    fn store_provisional_row(&mut self, row: &CdrRow) -> Result<(), Error> {
         let mut batch = KeyValueBatch::default();
         let place = self.open.entry_for_row(name_of(row));
         place.attempt = row.attempt;
         place.is_answered = row.answered.is_some();
         batch.put(open_key(place.number), encode_own_row(row)?);
-        if let Some((number, open)) = self.open.after_attempt(row) {
+        if let Some((number, open)) = self.open.build_fallback_final_row(row) {
             batch.put(open_key(number), encode_own_row(&open)?);
         }
         self.note_if_taken_over(&mut batch, row);
@@ -417,7 +425,7 @@ impl OutboxState {
         if let Some(open) = open {
             batch.delete(open_key(open.number));
         }
-        if let Some((number, open)) = self.open.after_attempt(row) {
+        if let Some((number, open)) = self.open.build_fallback_final_row(row) {
             batch.put(open_key(number), encode_own_row(&open)?);
         }
         if row.is_final {
@@ -444,7 +452,7 @@ impl OutboxState {
     }
 
     /// Whether this process has yet to close the call's final row.
-    pub(crate) fn is_open(&self, call: CallId) -> bool {
+    pub(crate) fn has_open_final_row(&self, call: CallId) -> bool {
         self.open.rows.contains_key(&(call, FINAL_ROW_SENTINEL))
     }
 
@@ -482,7 +490,7 @@ impl OutboxState {
 
     /// The number of open and finished rows that belong in the replica.
     pub(crate) fn replicated_row_count(&self) -> u64 {
-        let exported = self.first_unexported_file_row();
+        let exported = self.first_unexported_row();
         (exported - self.first_row_needed_in_replica(exported))
             + self.log.unexported_row_count()
             + self.open.rows.len() as u64
@@ -528,8 +536,8 @@ impl OutboxState {
         self.write_batch(batch)
     }
 
-    /// The time up to which this disk has all CDRs, as written by [`Self::write_heartbeat`]. Earlier releases stored only the
-    /// heartbeat, which is then used instead.
+    /// The time up to which this disk has all CDRs, as written by [`Self::write_heartbeat`]. Earlier releases stored
+    /// only the heartbeat, which is then used instead.
     fn cdrs_complete_until(&self) -> Result<Wall, Error> {
         let both = self.log.get(HEARTBEAT_KEY).and_then(|beat| postcard::from_bytes::<(u64, u64)>(beat).ok());
         both.map_or_else(|| self.last_heartbeat(), |(_, known)| Ok(Wall(known)))
@@ -545,7 +553,7 @@ impl OutboxState {
     }
 
     /// The first finished row not yet exported.
-    pub(crate) fn first_unexported_file_row(&self) -> u64 {
+    pub(crate) fn first_unexported_row(&self) -> u64 {
         self.log.reader_cursor(CSV_READER_NAME)
     }
 }
@@ -560,8 +568,8 @@ pub(crate) fn close_orphan(row: &mut CdrRow, last_alive: Wall) -> bool {
     match row.answered {
         _ if &*row.reason == PROCESS_DIED_REASON => return false,
         Some(_) if !row.reason.is_empty() => return false,
-        // A held row already has its end time. One written by [`OpenRowIndex::after_attempt`] has neither an egress leg
-        // nor a duration, and that of a ringing call has no status.
+        // A held row already has its end time. One written by [`OpenRowIndex::build_fallback_final_row`] has neither an
+        // egress leg nor a duration, and that of a ringing call has no status.
         None if !row.egress_call_id.is_empty() && row.sip_code != 0 || row.ended != row.started => return false,
         Some(answered) => {
             row.duration_ms += last_alive.0.saturating_sub(row.ended.0);

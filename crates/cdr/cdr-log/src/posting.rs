@@ -124,12 +124,18 @@ impl ChargedReplicaRows {
     }
 }
 
+#[derive(Default)]
+struct ReportedPostingCursor {
+    outbox: u64,
+    cursor: Option<u64>,
+}
+
 /// How far this node's CDR charges have been posted to the ledger, as far as this process knows.
 pub(crate) struct PostingProgress {
     reader: ReaderCursor,
     /// The ID of this node's CDR store, and the number of its first uncharged row according to the ledger's last
     /// response. This node's own copy of the ledger may be older than that response.
-    reported: (u64, Option<u64>),
+    reported: ReportedPostingCursor,
     /// Whether the ledger was unavailable because some members ran a release without it. CDRs written during that time
     /// are not charged to account balances.
     was_closed: bool,
@@ -143,7 +149,7 @@ impl Default for PostingProgress {
     fn default() -> Self {
         Self {
             reader: ReaderCursor::starting_at(0),
-            reported: (0, None),
+            reported: ReportedPostingCursor::default(),
             was_closed: false,
             settled: BTreeSet::new(),
             sums: 0,
@@ -197,7 +203,7 @@ impl PostingProgress {
         let cluster = ledger.replicated_state();
         let number = number_of(&cluster.id, run.node);
         loop {
-            let reported = Some(self.reported).filter(|(outbox, _)| *outbox == number).and_then(|(_, place)| place);
+            let reported = if self.reported.outbox == number { self.reported.cursor } else { None };
             let place = ledger.posting_cursor(number).max(reported);
             let booking = |until| CdrPosting {
                 node: run.node,
@@ -223,8 +229,11 @@ impl PostingProgress {
                 Ok::<_, Error>((reader, sums))
             });
             let (reader, sums) = read.await.map_err(storage_error)??;
-            let mut settled =
-                if sums.completes_earlier_charges { self.list_runs_to_settle(outbox, ledger, run) } else { Vec::new() };
+            let mut settled = if sums.completes_earlier_charges {
+                self.list_runs_with_unreleased_credit(outbox, ledger, run)
+            } else {
+                Vec::new()
+            };
             if !settled.is_empty() && !ledger.successors_have_reported(&settled).await {
                 settled.clear();
             }
@@ -289,12 +298,12 @@ impl PostingProgress {
         let answer = tokio::time::timeout(LEDGER_TIMEOUT, ledger.post_charges(booking)).await;
         match answer.map_err(|_| storage_error("the ledger timed out"))?.map_err(storage_error)? {
             ChangeOutcome::Done => {
-                self.reported = (number, Some(until));
+                self.reported = ReportedPostingCursor { outbox: number, cursor: Some(until) };
                 outbox.lock_state().note_posted(until)?;
                 Ok(true)
             }
             ChangeOutcome::Elsewhere(place) => {
-                self.reported = (number, place);
+                self.reported = ReportedPostingCursor { outbox: number, cursor: place };
                 outbox.lock_state().posted_rows.found_at = earlier;
                 Ok(false)
             }
@@ -307,9 +316,14 @@ impl PostingProgress {
 
     /// Lists the ended processes whose CDRs are all charged, but whose remaining credit the ledger has not been told to
     /// release. They are this node's earlier processes, and those of removed nodes whose CDRs this node has taken over.
-    fn list_runs_to_settle(&self, outbox: &Outbox, ledger: &dyn Ledger, run: NodeRun) -> Vec<(NodeId, u64)> {
+    fn list_runs_with_unreleased_credit(
+        &self,
+        outbox: &Outbox,
+        ledger: &dyn Ledger,
+        run: NodeRun,
+    ) -> Vec<(NodeId, u64)> {
         let cluster = ledger.replicated_state();
-        let taken = outbox.lock_state().replicas.taken_over();
+        let taken = outbox.lock_state().replicas.nodes_with_adopted_cdrs();
         // A previous cluster's node ID is valid in this ledger only if the ledger knows that node's outbox.
         let had = |node: &NodeId| !is_former(*node) || ledger.posting_cursor(*node).is_some();
         let removed = taken.into_iter().filter(had).map(id_in_former_cluster).filter(|node| cluster.was_removed(*node));

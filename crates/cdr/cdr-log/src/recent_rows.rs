@@ -1,5 +1,5 @@
-//! The newest finished rows, in memory. All readers that keep up share them, so that each is decoded and formatted once,
-//! and only a reader that is behind reads the disk.
+//! The newest finished rows, in memory. All readers that keep up share them, so that each is decoded and formatted
+//! once, and only a reader that is behind reads the disk.
 
 use crate::csv_row::CsvRowBuffers;
 use crate::finished_row::{FinishedRow, OriginNode};

@@ -50,7 +50,7 @@ pub(crate) struct RemovedNodeRow {
 
 impl RemovedNodeRow {
     /// Marks a finished row if it is charged already. `writer` is the removed node's name.
-    fn note_posted(&mut self, charged: &ChargedReplicaRows, writer: &str) {
+    fn mark_posted_if_charged(&mut self, charged: &ChargedReplicaRows, writer: &str) {
         self.found.is_booked |= self.number.is_some_and(|number| charged.is_charged(writer, number, &self.found));
     }
 }
@@ -63,7 +63,8 @@ pub(crate) fn follow_removed_nodes(records: &Handle, cluster: &Arc<dyn Ledger>) 
     let left = records.outbox.lock_state().replicas.replicas_to_take_over(&cluster.replicated_state());
     metrics::gauge!("tandem_cdr_legacies").set(to_gauge_value(left.len() as u64));
     // Only the other members can tell whether this disk is outdated.
-    let is_ready = || cluster.has_finished_starting() && records.has_recovered_earlier_rows(other_members(&**cluster));
+    let is_ready =
+        || cluster.has_finished_starting() && records.has_asked_nodes_for_replicas(other_members(&**cluster));
     if left.is_empty() || !is_ready() || records.is_inheriting.swap(true, Ordering::AcqRel) {
         return;
     }
@@ -100,11 +101,11 @@ async fn take_over_replica(
     // A node of a previous cluster may still join with its own rows. Once it has, the replica can be dropped.
     let (waits, is_looked_into) = {
         let state = outbox.lock_state();
-        (is_former(node) && !state.ownership.is_over(node), state.replicas.was_scanned(node))
+        (is_former(node) && !state.ownership.has_rejoin_grace_expired(node), state.replicas.was_scanned(node))
     };
     let open = match waits && is_looked_into {
         true => RemovedNodeOpenRowKeys::default(),
-        false => run_on_disk_thread(outbox, move |outbox| outbox.open_rows_of(node)).await?,
+        false => run_on_disk_thread(outbox, move |outbox| outbox.index_removed_node_open_rows(node)).await?,
     };
     match has_the_last_copy(cluster, node, copy.version).await {
         Some(true) if !waits => {}
@@ -118,20 +119,25 @@ async fn take_over_replica(
         Some(true) | None => return Ok(()),
     }
     let replica = copy.clone();
-    run_on_disk_thread(outbox, move |outbox| outbox.rebuild_files(node, &replica)).await?;
+    run_on_disk_thread(outbox, move |outbox| outbox.rebuild_csv_files_from_replica(node, &replica)).await?;
     let mut rows = 0;
     let open = Arc::new(open);
     // Finished rows first, because each also removes the open row of the same call.
     for kind in [b"r", b"o"] {
         let mut from = kind.to_vec();
         loop {
-            let (mut page, next) =
-                run_on_disk_thread(outbox, move |outbox| outbox.lock_state().page_of(node, &from, kind)).await?;
-            page.iter_mut().for_each(|removed| removed.note_posted(&charged, &copy.origin.node));
+            let (mut page, next) = run_on_disk_thread(outbox, move |outbox| {
+                outbox.lock_state().read_removed_node_row_page(node, &from, kind)
+            })
+            .await?;
+            page.iter_mut().for_each(|removed| removed.mark_posted_if_charged(&charged, &copy.origin.node));
 
             let copy = copy.clone();
             let open = Arc::clone(&open);
-            rows += run_on_disk_thread(outbox, move |outbox| outbox.lock_state().take_over(&copy, page, &open)).await?;
+            rows += run_on_disk_thread(outbox, move |outbox| {
+                outbox.lock_state().take_over_removed_node_rows(&copy, page, &open)
+            })
+            .await?;
             let Some(next) = next else { break };
             from = next;
         }
@@ -145,7 +151,7 @@ async fn take_over_replica(
         // The node may still join with the same rows.
         cluster.note_inherited((*copy.origin.node).into()).await.map_err(storage_error)?;
     }
-    run_on_disk_thread(outbox, move |outbox| outbox.note_taken_over(node, copy)).await
+    run_on_disk_thread(outbox, move |outbox| outbox.mark_replica_taken_over(node, copy)).await
 }
 
 async fn run_on_disk_thread<T: Send + 'static>(
@@ -190,13 +196,13 @@ pub(crate) fn other_members(cluster: &dyn ClusterAccess) -> Vec<NodeId> {
 impl Outbox {
     /// Indexes a removed node's open CDR rows by call and attempt. Also records the calls, open or finished, that the
     /// removed node had itself taken over, because their previous owners will ask about them.
-    pub(crate) fn open_rows_of(&self, node: NodeId) -> Result<RemovedNodeOpenRowKeys, Error> {
+    pub(crate) fn index_removed_node_open_rows(&self, node: NodeId) -> Result<RemovedNodeOpenRowKeys, Error> {
         let mut open = RemovedNodeOpenRowKeys::default();
         let mut undecided = FxHashSet::default();
         for kind in [b"o", b"r"] {
             let mut from = kind.to_vec();
             loop {
-                let (page, next) = self.lock_state().page_of(node, &from, kind)?;
+                let (page, next) = self.lock_state().read_removed_node_row_page(node, &from, kind)?;
                 for removed in page {
                     let row = &removed.found.row;
                     undecided.extend((row.takeovers > 0).then_some(row.call));
@@ -208,7 +214,7 @@ impl Outbox {
                 from = next;
             }
         }
-        self.lock_state().replicas.note_undecided(node, undecided);
+        self.lock_state().replicas.store_replica_scan_result(node, undecided);
         Ok(open)
     }
 }
@@ -216,7 +222,7 @@ impl Outbox {
 impl OutboxState {
     /// Reads a page of a removed node's rows with key prefix `kind`, starting at `from`. Also returns the key of the
     /// next page.
-    pub(crate) fn page_of(
+    pub(crate) fn read_removed_node_row_page(
         &mut self,
         node: NodeId,
         from: &[u8],
@@ -227,8 +233,8 @@ impl OutboxState {
         let mut bytes = 0;
         let mut next = None;
         let exported = self.log.get(&copied_key(node, REPLICA_EXPORT_CURSOR_KEY)).map_or(0, number_of);
-        let is_outdated = self.is_outdated(node);
-        let rows = self.rows_of(node, from).take_while(|(there, _)| there.starts_with(kind));
+        let is_outdated = self.may_replica_be_taken_over_already(node);
+        let rows = self.iter_replica_rows(node, from).take_while(|(there, _)| there.starts_with(kind));
         for (there, value) in rows.filter(|(there, _)| *there != REPLICA_EXPORT_CURSOR_KEY) {
             if bytes >= REMOVED_NODE_PAGE_BYTES {
                 next = Some(there.to_vec());
@@ -253,7 +259,7 @@ impl OutboxState {
     }
 
     /// Atomically moves a removed node's CDR rows from its replica into this node's own log. Returns their number.
-    pub(crate) fn take_over(
+    pub(crate) fn take_over_removed_node_rows(
         &mut self,
         copy: &ReplicaInfo,
         mut page: Vec<RemovedNodeRow>,

@@ -30,7 +30,7 @@ const NEWER_REPLICA_MIN_LEAD_MS: u64 = 2_500;
 pub(crate) async fn ask_remaining_nodes(outbox: &Arc<Outbox>, cluster: &dyn ClusterAccess, booked: u64) {
     let replicated = cluster.replicated_state();
     for peer in cluster.reachable_peers() {
-        if outbox.has_asked(peer.id) {
+        if outbox.has_asked_node_for_replica(peer.id) {
             continue;
         }
         let Some(member) = replicated.member(peer.id) else { continue };

@@ -154,7 +154,7 @@ impl Actor for Replicator {
         _: ReplicatorTick,
         state: &mut ReplicatorState,
     ) -> Result<(), ActorProcessingErr> {
-        state.follow_cluster().await;
+        state.run_replication_round().await;
         state.await_changes().await;
         tokio::time::sleep(supervise::until_tick(REPLICATION_BATCH_DELAY)).await;
         let _ = myself.send_message(ReplicatorTick);
@@ -193,7 +193,7 @@ impl ReplicatorState {
         }
     }
 
-    async fn follow_cluster(&mut self) {
+    async fn run_replication_round(&mut self) {
         let me = self.cluster.own_node_id();
         let incarnation = self.cluster.incarnation();
         let replicated = self.cluster.replicated_state();
@@ -216,7 +216,7 @@ impl ReplicatorState {
         }
         self.drop_outdated_replica().await;
         removed_nodes::follow_removed_nodes(&self.records, &self.cluster);
-        metrics::gauge!("tandem_cdr_kept").set(to_gauge_value(self.outbox().lock_state().replicas.len()));
+        metrics::gauge!("tandem_cdr_kept").set(to_gauge_value(self.outbox().lock_state().replicas.total_row_count()));
     }
 
     /// Selects the node that holds the CDR replica, and starts a new replica if that node has changed.
@@ -241,10 +241,9 @@ impl ReplicatorState {
         let limit = if is_older { 0 } else { share };
         let is_outdated = {
             let mut state = self.outbox().lock_state();
-            let first = state.first_row_needed_in_replica(state.first_unexported_file_row());
+            let first = state.first_row_needed_in_replica(state.first_unexported_row());
             state.sink_backlog_limit = limit;
-            state.backlog.needs_rebuild()
-                || state.first_row_needed_in_replica(state.first_unexported_file_row()) != first
+            state.backlog.needs_rebuild() || state.first_row_needed_in_replica(state.first_unexported_row()) != first
         };
         if chosen != present || is_outdated {
             self.begin_replica(chosen, !others.is_empty());
@@ -271,7 +270,7 @@ impl ReplicatorState {
             return ReplicationBatchOutcome::Nothing;
         }
         // Do not overwrite the holder's replica of an earlier incarnation before querying it: it may be the only copy.
-        let is_asked = |stream: &mut ReplicationStream| self.records.outbox.has_asked(stream.node);
+        let is_asked = |stream: &mut ReplicationStream| self.records.outbox.has_asked_node_for_replica(stream.node);
         let Some(mut stream) = self.stream.take_if(is_asked) else { return ReplicationBatchOutcome::Nothing };
         if stream.in_flight.is_none() {
             match self.build_next_batch(&stream, now).await {
@@ -332,7 +331,9 @@ impl ReplicatorState {
     ) -> Result<Option<InFlightReplicationBatch>, Error> {
         let (mut changes, entries, backfill, is_cut) = match stream.backfill.clone() {
             Some(backfill) => {
-                let rows = run_blocking(Arc::clone(self.outbox()), move |outbox| outbox.rows_from(backfill)).await;
+                let rows =
+                    run_blocking(Arc::clone(self.outbox()), move |outbox| outbox.read_replica_backfill_page(backfill))
+                        .await;
                 let (changes, next) = rows.map_err(storage_error)??;
                 // Changes made during the initial transfer follow its last row.
                 (changes, 0, next, true)
@@ -381,7 +382,7 @@ impl ReplicatorState {
         former.retain(|node| *node != holder && replicated.member(*node).is_some());
         let peers = self.cluster.reachable_peers();
         let outbox = &self.records.outbox;
-        let may = |node: &NodeId| peers.iter().any(|peer| peer.id == *node) && outbox.has_asked(*node);
+        let may = |node: &NodeId| peers.iter().any(|peer| peer.id == *node) && outbox.has_asked_node_for_replica(*node);
         let Some(node) = former.iter().copied().find(may) else { return };
         if self
             .cluster
@@ -424,13 +425,13 @@ impl Outbox {
         state.begin_replica();
         ReplicaBackfillCursor {
             from: ROW_KEY_RANGE_START.to_vec(),
-            finished: ReaderCursor::starting_at(state.first_row_needed_in_replica(state.first_unexported_file_row())),
+            finished: ReaderCursor::starting_at(state.first_row_needed_in_replica(state.first_unexported_row())),
         }
     }
 
     /// Returns the next page of rows as changes that overwrite that key range in the replica, and the cursor for the
     /// rest.
-    pub(crate) fn rows_from(
+    pub(crate) fn read_replica_backfill_page(
         &self,
         mut rest: ReplicaBackfillCursor,
     ) -> Result<(Vec<KeyValueOp>, Option<ReplicaBackfillCursor>), Error> {
@@ -449,7 +450,7 @@ impl Outbox {
         };
         let has_more = {
             let state = self.lock_state();
-            let open = state.log.entries_from(&rest.from).take_while(|(key, _)| key.starts_with(b"o"));
+            let open = state.log.table_entries_from(&rest.from).take_while(|(key, _)| key.starts_with(b"o"));
             open.map(|(key, value)| take(key, value)).any(|fits| !fits)
         };
         if !has_more {
@@ -457,9 +458,9 @@ impl Outbox {
         }
         if next.is_none() {
             let state = self.lock_state();
-            let files = state.log.entries_from(&file_key(0)).take_while(|(key, _)| file_number(key).is_some());
+            let files = state.log.table_entries_from(&file_key(0)).take_while(|(key, _)| file_number(key).is_some());
             rows.extend(files.take(MAX_UNMIRRORED_FILES).map(|(key, value)| KeyValueOp::Put(key.into(), value.into())));
-            rows.extend(state.exported_mark(state.first_unexported_file_row()));
+            rows.extend(state.export_cursor_op_for_replica(state.first_unexported_row()));
         }
         let end = next.clone().unwrap_or_else(|| ROW_KEY_RANGE_END.to_vec());
         let changes = std::iter::once(KeyValueOp::DeleteRange(rest.from, end)).chain(rows).collect();

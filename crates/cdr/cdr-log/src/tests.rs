@@ -76,7 +76,7 @@ fn row(call: u64, attempt: u32) -> CdrRow {
 }
 
 fn close_orphans(outbox: &Outbox) -> usize {
-    outbox.lock_state().find_orphans().expect("reads");
+    outbox.lock_state().load_orphans_and_set_end_times().expect("reads");
     outbox.close_orphans().expect("reads")
 }
 

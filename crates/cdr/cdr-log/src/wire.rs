@@ -184,10 +184,10 @@ impl Handle {
                 reply(encode(self.outbox.lock_state().replica_version_of(node), encoding));
             }
             InterNodeMessage::Mine { incarnation, after, from: key } => {
-                let page = self.outbox.lock_state().replica_rows_of(from, incarnation, after, &key);
+                let page = self.outbox.lock_state().replica_page_for_restore(from, incarnation, after, &key);
                 reply(encode(page, encoding));
             }
-            InterNodeMessage::Where { calls } => reply(encode(self.merge_claims(cluster, &calls), encoding)),
+            InterNodeMessage::Where { calls } => reply(encode(self.answer_merge_query(cluster, &calls), encoding)),
         }
         true
     }

@@ -75,7 +75,7 @@ impl ClusterClock {
 
     /// The confirmed time; `None` while the work must wait.
     pub(crate) fn now(&self, purpose: ClockPurpose) -> Option<Wall> {
-        let (mut times, mut expected) = (self.parts.cluster.other_clocks()?, self.expected.lock());
+        let (mut times, mut expected) = (self.parts.cluster.peer_clock_times_if_quorum()?, self.expected.lock());
         let now = supervise::now();
         if times.is_empty() {
             return expected.check(now)[purpose as usize].then_some(now.wall);
@@ -95,8 +95,12 @@ impl ClusterClock {
 
     /// Why the time is unconfirmed although there is a quorum, and how to fix that.
     pub(crate) fn warning(&self) -> Option<api::StorageWarning> {
-        let is_alone =
-            self.parts.cluster.other_clocks().filter(|_| self.now(ClockPurpose::Deletion).is_none())?.is_empty();
+        let is_alone = self
+            .parts
+            .cluster
+            .peer_clock_times_if_quorum()
+            .filter(|_| self.now(ClockPurpose::Deletion).is_none())?
+            .is_empty();
         let (what, fix) = if is_alone {
             let fix = format!("correct the clock; if it is right, delete {}", self.file.display());
             ("the clock has jumped, or the node was off for long, so nothing expires and billing may wait", fix)

@@ -209,7 +209,7 @@ impl ControlPlane for Control {
     }
 
     fn query_lookup(&self, request: lookup::Request) -> ReplyFuture<'_, lookup::Outcome> {
-        Box::pin(async move { Ok(self.parts.query_lookup(request).await) })
+        Box::pin(async move { Ok(self.parts.query_lookup_server(request).await) })
     }
 
     fn quality(&self) -> Arc<routing::CarrierRuntimeState> {
@@ -391,7 +391,7 @@ impl ControlPlane for Control {
     }
 
     fn query_venue(&self, query: proto::VisitQuery) -> ReplyFuture<'_, Option<proto::VisitStatus>> {
-        Box::pin(async move { Ok(self.parts.calls.query_venue(query).await) })
+        Box::pin(async move { Ok(self.parts.calls.query_queue_or_room(query).await) })
     }
 
     fn pause_recording(

@@ -111,8 +111,8 @@ impl Calls {
         self.contexts.settings.get()
     }
 
-    /// Creates a node's call state, for at most `call_limit` concurrent calls. `kept` stores the checkpoints held for other
-    /// nodes.
+    /// Creates a node's call state, for at most `call_limit` concurrent calls. `kept` stores the checkpoints held for
+    /// other nodes.
     pub(crate) fn new(
         call_limit: usize,
         contexts: Arc<CallContextFactory>,
@@ -160,10 +160,11 @@ impl Calls {
 
     /// Who is losing calls to overload control on this node.
     pub fn list_overload_victims(&self) -> Vec<availability::Subject> {
-        self.overload.list_affected_parties(&self.contexts.tables.load())
+        self.overload.list_parties_losing_calls(&self.contexts.tables.load())
     }
 
-    /// Like [`Self::check_accepts_new_call`], for an emergency call, which a node accepts while it stops or cannot store CDRs.
+    /// Like [`Self::check_accepts_new_call`], for an emergency call, which a node accepts while it stops or cannot
+    /// store CDRs.
     pub(crate) fn check_accepts_emergency_call(&self) -> Result<(), &'static str> {
         if !self.cluster.may_generate_call_ids() {
             return Err("no_shard");
@@ -208,7 +209,7 @@ impl Calls {
 
     /// The number of calls of silent nodes whose takeover this node has postponed.
     #[must_use]
-    pub fn undecided_call_count(&self) -> usize {
+    pub fn postponed_takeover_count(&self) -> usize {
         self.takeover.postponed_count()
     }
 
@@ -217,14 +218,14 @@ impl Calls {
         let mut calls = (0..self.directory.partition_count()).flat_map(|part| self.directory.list_partition(part));
         calls.any(|(_, call)| {
             call.slot.holds_channel_or_media()
-                && !call.slot.has_left()
-                && call.slot.lock_for_turn().call().is_some_and(::call::Call::has_emergency_service)
+                && !call.slot.has_moved_to_other_node()
+                && call.slot.lock_for_turn().call().is_some_and(::call::Call::has_emergency_exemption)
         })
     }
 
     /// Counts other nodes' calls that signal through this node's sockets. `None` if a node that is up does not respond,
     /// or runs a release without this query.
-    pub async fn count_dependent_calls(&self) -> Option<u64> {
+    pub async fn count_remote_calls_using_own_sockets(&self) -> Option<u64> {
         let (dependents, is_complete) = dependents::ask_all_nodes(self).await;
         is_complete.then_some(dependents.calls)
     }
@@ -324,7 +325,7 @@ impl Calls {
         let Some(supervisor) = self.supervisors[shard_of(id)].lock().clone() else { return Err(slot) };
         let context = CallContext { id, slot: Arc::clone(&slot), calls: Arc::clone(self) };
         let arguments = (context, CallStart::TakeOver { call, alive });
-        let adopted = self.directory.insert_existing_call(id, slot.key, || {
+        let adopted = self.directory.insert_call_if_absent(id, slot.key, || {
             let spawned = ActorRuntime::spawn_linked_instant(None, CallActor, arguments, supervisor);
             spawned.map(|(actor, _)| CallRef { actor, slot: Arc::clone(&slot) })
         });
@@ -338,7 +339,7 @@ impl Calls {
     /// processing an input, so use a thread that may block.
     pub(crate) fn for_each_blf_user(&self, mut see: impl FnMut(BlfUser)) {
         for (_, call) in (0..self.directory.partition_count()).flat_map(|part| self.directory.list_partition(part)) {
-            if call.slot.stage() == CallStage::Live && !call.slot.has_left() {
+            if call.slot.stage() == CallStage::Live && !call.slot.has_moved_to_other_node() {
                 let lines = call.slot.lock_for_turn().blf_users();
                 lines.into_iter().for_each(&mut see);
             }
@@ -379,13 +380,13 @@ impl Calls {
     /// Whether this node controls the call.
     #[must_use]
     pub fn controls_call(&self, id: CallId) -> bool {
-        self.directory.find_call(id).is_some_and(|place| !place.slot().has_left())
+        self.directory.find_call(id).is_some_and(|place| !place.slot().has_moved_to_other_node())
     }
 
     /// Ends a call; returns `false` if there is none with this ID.
     pub fn hang_up_call(self: &Arc<Self>, id: CallId, reason: &'static str) -> bool {
         self.deliver_input(id, ::call::Input::Hangup { reason })
-            || self.takeover.apply_to_postponed(id, ownership::Input::OperatorHangup)
+            || self.takeover.apply_input_to_postponed_call(id, ownership::Input::OperatorHangup)
     }
 
     /// Like [`Self::hang_up_call`], for a fraud incident. An emergency call continues.

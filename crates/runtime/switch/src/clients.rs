@@ -47,11 +47,11 @@ impl ClientTransactions {
     }
 
     /// Like [`Self::new_branch`], for a request that may leave through another node, which then forwards the response.
-    pub(crate) fn routed_branch(&self) -> String {
+    pub(crate) fn new_branch_with_node_id(&self) -> String {
         format!("{}.{:x}", self.new_branch(crate::random::seed()), self.sip_sender.cluster.own_node_id())
     }
 
-    /// The node in a [`Self::routed_branch`].
+    /// The node in a [`Self::new_branch_with_node_id`].
     pub(crate) fn node_in_branch(branch: &[u8]) -> Option<NodeId> {
         NodeId::from_str_radix(
             str::from_utf8(branch).ok()?.strip_prefix(NON_CALL_BRANCH_PREFIX)?.split_once('.')?.1,
@@ -83,7 +83,7 @@ impl ClientTransactions {
             let Some((flow, uri)) = flow.zip(hop.uri.as_deref()) else { continue };
             let clients = Arc::clone(self);
             let host = self.advertised_address(&flow);
-            let branch = self.routed_branch();
+            let branch = self.new_branch_with_node_id();
             let via = format!("SIP/2.0/{} {host};branch={branch};rport", flow.transport.via_token());
             let mut request = MessageBuilder::request(method, uri).header(Name::Via, via).header(Name::MaxForwards, 70);
             hop.route.iter().for_each(|route| request.add(Name::Route, route));

@@ -39,6 +39,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+/// The inputs from which the shards for new call IDs were computed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct ShardRefresh {
+    own_node: NodeId,
+    cluster_version: u64,
+}
+
+/// This node's incarnation in the cluster state, and when it first appeared there.
+struct OwnMembership {
+    incarnation: u64,
+    since: Instant,
+}
+
 /// The cluster as this node's actors see it.
 pub struct Cluster {
     tables: raft_store::Handle,
@@ -51,12 +64,10 @@ pub struct Cluster {
     /// When this view of the cluster was created, at node startup.
     began: Instant,
     epochs: absence::ShardEpochs,
-    /// This node's ID and the version of the cluster state when the shards for new call IDs were last computed.
-    refreshed: Mutex<Option<(NodeId, u64)>>,
+    last_refresh: Mutex<Option<ShardRefresh>>,
     /// Whether the node has served a shard since it started.
     has_served_shard: AtomicBool,
-    /// This node's incarnation in the cluster state, and when it first appeared there.
-    joined: Mutex<(u64, Instant)>,
+    membership: Mutex<OwnMembership>,
     /// Until when this node treats its lease as invalid after the machine may have been paused, in microseconds of the
     /// monotonic clock.
     doubtful_until: AtomicU64,
@@ -109,9 +120,9 @@ impl Cluster {
             epochs: absence::ShardEpochs::new(&replicated, returned, began),
             call_id_shards: ArcSwap::default(),
             last_call_id_shards: ArcSwap::default(),
-            refreshed: Mutex::default(),
+            last_refresh: Mutex::default(),
             began,
-            joined: Mutex::new((0, began)),
+            membership: Mutex::new(OwnMembership { incarnation: 0, since: began }),
             has_served_shard: AtomicBool::new(false),
             doubtful_until: AtomicU64::new(0),
             isolation: IsolationDetector::default(),
@@ -175,18 +186,19 @@ impl Cluster {
     pub(crate) fn refresh_call_id_shards(&self) {
         let now = supervise::now().mono;
         let me = self.own_node_id();
-        let mut refreshed = self.refreshed.lock();
+        let mut last_refresh = self.last_refresh.lock();
         // Read under the lock, or a slower thread could restore an older version that would never be refreshed.
         let replicated = self.replicated_state();
-        if *refreshed != Some((me, replicated.version)) {
-            self.follow_shards(me, &replicated, now);
-            *refreshed = Some((me, replicated.version));
+        let refresh = ShardRefresh { own_node: me, cluster_version: replicated.version };
+        if *last_refresh != Some(refresh) {
+            self.apply_shard_assignments(me, &replicated, now);
+            *last_refresh = Some(refresh);
         }
-        drop(refreshed);
+        drop(last_refresh);
         self.isolation.note_lease(now, self.holds_lease(now));
     }
 
-    fn follow_shards(&self, me: NodeId, replicated: &Replicated, now: Instant) {
+    fn apply_shard_assignments(&self, me: NodeId, replicated: &Replicated, now: Instant) {
         let carries =
             replicated.member(me).is_none_or(|member| !member.witness && member.liveness != Liveness::Draining);
         let own = |number: u16| {
@@ -205,11 +217,11 @@ impl Cluster {
         }
         self.call_id_shards.store(minting);
         let incarnation = replicated.member(me).map_or(0, |member| member.incarnation);
-        let mut joined = self.joined.lock();
-        if joined.0 != incarnation {
-            *joined = (incarnation, now);
+        let mut membership = self.membership.lock();
+        if membership.incarnation != incarnation {
+            *membership = OwnMembership { incarnation, since: now };
         }
-        drop(joined);
+        drop(membership);
         self.epochs.note_changed_epochs(replicated, now);
     }
 
@@ -238,7 +250,7 @@ impl Cluster {
     }
 
     fn has_just_joined(&self) -> bool {
-        let (_, since) = *self.joined.lock();
+        let since = self.membership.lock().since;
         supervise::now().mono.since(since) < REJOIN_TIME
     }
 
@@ -252,7 +264,7 @@ impl Cluster {
 
     /// The next node to try for a call that is not in this node's directory: each node that may have it, and finally
     /// the shard's owner, which can confirm its absence. `None` if that is this node or is unreachable.
-    pub(crate) fn next_node_for_call(&self, id: CallId, tried: &[NodeId]) -> Option<NodeId> {
+    pub(crate) fn next_node_to_search_for_call(&self, id: CallId, tried: &[NodeId]) -> Option<NodeId> {
         let me = self.own_node_id();
         let replicated = self.replicated_state();
         let shard = replicated.shard(id.shard);
@@ -261,7 +273,7 @@ impl Cluster {
         // The last hop is kept for the owner.
         let host = || {
             if tried.len() + 1 < ForwardedSipMessage::MAX_HOPS {
-                self.reachability.nodes_with_guest_calls().into_iter().find(is_untried)
+                self.reachability.nodes_with_foreign_shard_calls().into_iter().find(is_untried)
             } else {
                 None
             }
@@ -274,11 +286,11 @@ impl Cluster {
     pub(crate) fn may_call_exist_elsewhere(&self, id: CallId) -> bool {
         let now = supervise::now().mono;
         self.mesh.is_some()
-            && !(self.may_serve_shard(id.shard, now) && self.epochs.is_complete(id.shard, id.epoch, now))
+            && !(self.may_serve_shard(id.shard, now) && self.epochs.is_shard_handover_complete(id.shard, id.epoch, now))
     }
 
     /// Whether any shard has changed its owner `within` this time, so that calls may be between two nodes.
-    pub(crate) fn has_moved_shards(&self, now: Instant, within: Duration) -> bool {
+    pub(crate) fn has_recent_shard_move(&self, now: Instant, within: Duration) -> bool {
         self.epochs.last_move().is_some_and(|moved| now.since(moved) < within)
     }
 
@@ -304,8 +316,8 @@ impl Cluster {
         }
     }
 
-    /// Like [`Self::lease_state`], but a node that reaches most members waits out a slow election. An isolated node's share of
-    /// a limit is both too little for its calls and too much for the cluster.
+    /// Like [`Self::lease_state`], but a node that reaches most members waits out a slow election. An isolated node's
+    /// share of a limit is both too little for its calls and too much for the cluster.
     pub(crate) fn lease_for_quota(&self, now: Instant) -> LeaseState {
         let lease = self.lease_state(now);
         if lease != LeaseState::Alone || self.isolation.time_without_lease() >= ::trunk::quota::MAX_FAILOVER_TIME {
@@ -333,7 +345,7 @@ impl Cluster {
     /// Always `true` for a standalone node.
     #[must_use]
     pub fn may_serve_shard(&self, shard: u16, now: Instant) -> bool {
-        self.mesh.as_ref().is_none_or(|mesh| mesh.acts_for(shard, now) && !self.is_lease_doubtful(now))
+        self.mesh.as_ref().is_none_or(|mesh| mesh.acts_for(shard, now) && !self.is_lease_distrusted(now))
     }
 
     /// A hash of the set of shards that this node currently serves, for detecting changes. The set changes with the
@@ -508,23 +520,24 @@ impl Cluster {
     }
 
     /// Like [`Self::lease_remaining`], but zero while the lease is in doubt.
-    pub(crate) fn trusted_lease(&self, now: Instant) -> Option<Duration> {
-        self.lease_remaining(now).map(|remaining| if self.is_lease_doubtful(now) { Duration::ZERO } else { remaining })
+    pub(crate) fn trusted_lease_remaining(&self, now: Instant) -> Option<Duration> {
+        self.lease_remaining(now)
+            .map(|remaining| if self.is_lease_distrusted(now) { Duration::ZERO } else { remaining })
     }
 
     /// Whether this node holds its lease, without which it may not serve any shard.
     #[must_use]
     pub fn holds_lease(&self, now: Instant) -> bool {
-        self.mesh.as_ref().is_none_or(|mesh| mesh.holds_lease(now) && !self.is_lease_doubtful(now))
+        self.mesh.as_ref().is_none_or(|mesh| mesh.holds_lease(now) && !self.is_lease_distrusted(now))
     }
 
     /// Treats this node's lease as invalid for a while. The machine and its clock may have been paused, so the other
     /// nodes may already consider the lease expired.
-    pub(crate) fn doubt_lease(&self, now: Instant) {
+    pub(crate) fn distrust_lease_temporarily(&self, now: Instant) {
         self.doubtful_until.store((now + LEASE_DISTRUST_AFTER_PAUSE).as_micros(), Ordering::Release);
     }
 
-    fn is_lease_doubtful(&self, now: Instant) -> bool {
+    fn is_lease_distrusted(&self, now: Instant) -> bool {
         now.as_micros() < self.doubtful_until.load(Ordering::Acquire)
     }
 }

@@ -66,7 +66,7 @@ impl Components {
     }
 
     /// Queries a lookup server as a call does, through its cache and circuit breaker.
-    pub async fn query_lookup(&self, request: ::lookup::Request) -> ::lookup::Outcome {
+    pub async fn query_lookup_server(&self, request: ::lookup::Request) -> ::lookup::Outcome {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let reply = move |outcome| drop(sender.send(outcome));
         match self.calls.effects.lookups.start_lookup(request, reply) {
@@ -78,7 +78,7 @@ impl Components {
     /// Sends a NOTIFY outside any dialog to all of a user's phones, and returns how many have accepted it. `body` has
     /// its content type first.
     pub async fn notify_phones(&self, user: &User, event: &str, body: Option<(&str, &[u8])>) -> usize {
-        self.subscriptions.notify_phones(user, event, body).await
+        self.subscriptions.send_unsolicited_notify(user, event, body).await
     }
 
     /// The presence and the voice messages of each of these users, from the nodes that respond within a second.

@@ -126,7 +126,7 @@ impl CreditAllocations {
     /// The ID by which the ledger knows this process of the node; `None` until the node has joined its cluster. It
     /// stays the same if the node rejoins, because the process's calls and their charges continue.
     #[must_use]
-    pub fn node_run(&self) -> Option<NodeRun> {
+    pub fn ledger_process_id(&self) -> Option<NodeRun> {
         let node = self.cluster.own_node_id();
         (node > 0).then(|| *self.run.get_or_init(|| self.tables.books().next_run(node, supervise::now().wall)))
     }
@@ -145,7 +145,7 @@ impl CreditAllocations {
         state.today
     }
 
-    fn all_members_support(&self, protocol: u32) -> bool {
+    fn all_members_support_protocol(&self, protocol: u32) -> bool {
         self.tables.cluster().members().values().all(|member| member.protocol >= protocol)
     }
 
@@ -160,14 +160,15 @@ impl CreditAllocations {
     fn find_wallet(&self, book: &str, row: &Arc<Account>) -> Option<Arc<Wallet>> {
         let bundle = BundleBookName::named(book);
         // This also covers a member that has since been downgraded.
-        if self.tables.keeps_ledger().is_err() || bundle.is_some() && !self.all_members_support(BUNDLE_LEDGER_PROTOCOL)
+        if self.tables.keeps_ledger().is_err()
+            || bundle.is_some() && !self.all_members_support_protocol(BUNDLE_LEDGER_PROTOCOL)
         {
             return None;
         }
         if let Some(wallet) = self.wallets.read().get(book) {
             return Some(Arc::clone(wallet));
         }
-        let run = self.node_run()?;
+        let run = self.ledger_process_id()?;
         let terms = self.tables.ledger().terms(row, book);
         let mut wallets = self.wallets.write();
         if let Some(bundle) = bundle {
@@ -237,7 +238,7 @@ impl CreditAllocations {
             return Reservation::default();
         };
         let inherited = inherited.filter(|(_, spent)| {
-            *spent != BalanceAndDailyAmounts::default() && self.all_members_support(BUNDLE_LEDGER_PROTOCOL)
+            *spent != BalanceAndDailyAmounts::default() && self.all_members_support_protocol(BUNDLE_LEDGER_PROTOCOL)
         });
         let now = supervise::now();
         self.with_wallet_state(&wallet, now, |state| {
@@ -268,7 +269,7 @@ impl CreditAllocations {
     }
 
     /// Ends the reservation of a call that leaves this node without a CDR.
-    fn surrender_reservation(&self, account: &str, reservation: Reservation) {
+    fn release_reservation_without_cdr(&self, account: &str, reservation: Reservation) {
         let Some(wallet) = self.wallets.read().get(book_of(account)).map(Arc::clone) else { return };
         let now = supervise::now();
         self.with_wallet_state(&wallet, now, |state| {
@@ -294,7 +295,7 @@ impl CreditAllocations {
     /// Reads the account's row and balance. Both are read under the account's credit lock, so an older state never
     /// overwrites a newer one.
     fn read_account_and_balance(&self, book: &str, state: &mut WalletState, now: Now) {
-        let Some(run) = self.node_run() else { return };
+        let Some(run) = self.ledger_process_id() else { return };
         let row = self.tables.load().account(&state.row.name).map(Arc::clone);
         if let Some(row) = row.as_ref().filter(|row| !Arc::ptr_eq(&state.row, row)) {
             state.calendar = Calendar::of(row.timezone.as_deref());

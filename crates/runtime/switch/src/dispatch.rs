@@ -134,7 +134,7 @@ impl SipDispatcher {
     /// Finds a call that this node controls. A call that has moved to another node is not returned, even if this node
     /// still relays its media.
     fn find_controlled_call(&self, id: CallId) -> Option<CallDirectoryEntry> {
-        self.calls.directory.find_call(id).filter(|call| !call.slot().has_left())
+        self.calls.directory.find_call(id).filter(|call| !call.slot().has_moved_to_other_node())
     }
 
     fn deliver_to_call(
@@ -163,7 +163,7 @@ impl SipDispatcher {
         let peek = &if matches!(method, Method::Invite | Method::Message) { peek.whole() } else { *peek };
         let tag = peek.to_tag();
         if method == Method::Subscribe && Subscriptions::is_subscription_tag(tag) {
-            return self.screen_out_of_dialog_request(method, bytes, flow);
+            return self.handle_out_of_dialog_if_admitted(method, bytes, flow);
         }
         if method == Method::Ack && tag.starts_with(shedding::OVERLOAD_TO_TAG_PREFIX.as_bytes()) {
             return;
@@ -189,7 +189,7 @@ impl SipDispatcher {
             Method::Ack => counters::count_rejection("stray_ack"),
             Method::Register | Method::Subscribe | Method::Publish => {
                 let peek = &peek.whole();
-                if self.admit_new_call(directory.invite_key(peek), peek, bytes, arrival) {
+                if self.admit_new_request(directory.invite_key(peek), peek, bytes, arrival) {
                     self.handle_out_of_dialog_request(method, bytes, flow);
                 }
             }
@@ -200,7 +200,7 @@ impl SipDispatcher {
             | Method::Info
             | Method::Refer
             | Method::Notify
-            | Method::Other => self.screen_out_of_dialog_request(method, bytes, flow),
+            | Method::Other => self.handle_out_of_dialog_if_admitted(method, bytes, flow),
         }
     }
 
@@ -215,7 +215,7 @@ impl SipDispatcher {
     ) {
         let flow = arrival.flow;
         let id = CallId::in_tag(tag);
-        let takes_over = |id| self.calls.takeover.on_postponed_request(id, bytes, flow);
+        let takes_over = |id| self.calls.takeover.handle_request_for_postponed_call(id, bytes, flow);
         if let Some(id) = id
             && let Some(call) = self.find_controlled_call(id)
         {
@@ -223,7 +223,7 @@ impl SipDispatcher {
         } else if !id.is_some_and(|id| takes_over(id) || self.forward_to_other_node(id, bytes, flow, tried)) {
             let calls = &self.calls;
             match id.is_some_and(|id| calls.takeover.may_take_over(id) || calls.cluster.may_call_exist_elsewhere(id)) {
-                true => self.handle_request_for_expected_call(method, bytes, flow),
+                true => self.defer_request_for_unlocated_call(method, bytes, flow),
                 false => self.handle_request_for_unknown_dialog(method, bytes, flow),
             }
         }
@@ -233,7 +233,7 @@ impl SipDispatcher {
     fn forward_to_other_node(&self, id: CallId, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
         let cluster = &self.calls.cluster;
         let mut tried = Cow::Borrowed(tried);
-        while let Some(node) = cluster.next_node_for_call(id, &tried) {
+        while let Some(node) = cluster.next_node_to_search_for_call(id, &tried) {
             if cluster.forward_sip_message(node, bytes, flow, &tried) {
                 metrics::counter!("tandem_sip_carried_total").increment(1);
                 return true;
@@ -262,7 +262,7 @@ impl SipDispatcher {
             InviteLookupResult::Vacant(place) => place,
         };
         if self.invite_forwarder.forward_retransmitted_invite(calls, key, peek, bytes, flow)
-            || calls.takeover.invites.absorbs_invite(peek, bytes, flow)
+            || calls.takeover.invites.drop_or_hold_invite(peek, bytes, flow)
         {
             return;
         }
@@ -275,7 +275,7 @@ impl SipDispatcher {
             }
             return;
         }
-        if !self.admit_new_call(key, peek, bytes, arrival) {
+        if !self.admit_new_request(key, peek, bytes, arrival) {
             return;
         }
         // A standby that does not hold the floating address cannot send from it, so it could reach no carrier.
@@ -305,7 +305,7 @@ impl SipDispatcher {
                 return;
             }
         }
-        let request = calls.directory.request_key(peek, request_line_up_to_host(bytes));
+        let request = calls.directory.proxy_independent_invite_key(peek, request_line_up_to_host(bytes));
         let message = (Bytes::copy_from_slice(bytes), flow);
         match calls.create_call_for_invite((place, request), message, arrival.dispatch_mode) {
             Ok(()) => calls.takeover.invites.note_forwarded(key, peek, flow),
@@ -328,7 +328,7 @@ impl SipDispatcher {
     /// Handles a request for an unknown call that may be on another node or about to be handed to this one. A 481 would
     /// end the call at the sender (RFC 5057 §5.1). So over UDP the request is dropped and will be retransmitted, and
     /// over other transports it gets a 503.
-    fn handle_request_for_expected_call(&self, method: Method, bytes: &[u8], flow: Flow) {
+    fn defer_request_for_unlocated_call(&self, method: Method, bytes: &[u8], flow: Flow) {
         counters::count_rejection("not_back_yet");
         if flow.transport.is_reliable() && method != Method::Ack && self.passes_bans_and_rate_limit(flow) {
             self.respond_503(bytes, flow);
@@ -346,7 +346,7 @@ impl SipDispatcher {
     }
 
     /// Handles a request that belongs to no call, such as OPTIONS, if it passes the bans and the rate limit.
-    fn screen_out_of_dialog_request(&self, method: Method, bytes: &[u8], flow: Flow) {
+    fn handle_out_of_dialog_if_admitted(&self, method: Method, bytes: &[u8], flow: Flow) {
         if self.passes_bans_and_rate_limit(flow) {
             self.handle_out_of_dialog_request(method, bytes, flow);
         }
@@ -381,7 +381,7 @@ impl SipDispatcher {
                 })
             }
             Method::Notify => self.with_valid_request(bytes, flow, |request| {
-                if Subscriptions::is_mwi(&request) {
+                if Subscriptions::is_mwi_notify(&request) {
                     return self.subscriptions.handle_request(&request, flow);
                 }
                 let refusal =
@@ -404,7 +404,7 @@ impl SipDispatcher {
     }
 
     /// Like [`Self::passes_bans_and_rate_limit`], with overload control, for a request that starts new work.
-    fn admit_new_call(
+    fn admit_new_request(
         &self,
         key: InviteKey,
         peek: &UnparsedMessagePeek<'_>,
@@ -529,7 +529,7 @@ impl IncomingMessageHandler for SipDispatcher {
             // Messages from the network must not use the internal call-to-call flow.
             return counters::count_rejection("malformed");
         }
-        self.calls.cluster.reachability.note_sip_message(bytes, || self.uplink_evidence_of(bytes, flow));
+        self.calls.cluster.reachability.note_received_sip_message(bytes, || self.uplink_evidence_of(bytes, flow));
         // A BYE is never outdated, and its sender may have stopped retransmitting it.
         if !flow.transport.is_reliable()
             && self.calls.stall.is_stale(supervise::now().mono)

@@ -165,78 +165,68 @@ impl CallEffectExecutor {
         call: &::call::Call,
         effect: Effect,
     ) -> EffectOutcome {
+        let me = || call_ref_of(slot, actor);
         match effect {
             Effect::Send { bytes, to, mark, outline: summary } => {
-                self.send_sip_message(id, trace, now, (bytes, summary), &to, mark)
+                return self.send_sip_message(id, trace, now, (bytes, summary), &to, mark);
             }
-            Effect::AcquireIngress { from } => match call_ref_of(slot, actor) {
-                Some(me) => self.acquire_ingress(&me, &from, now),
-                None => EffectOutcome::Answer(Input::Admitted(Err(ChannelRefusal::Gone))),
-            },
-            Effect::AcquireEgress { attempt, target, seed, flags, payers, wants } => match call_ref_of(slot, actor) {
-                Some(me) => {
-                    let pools = call.pools_for(attempt).cloned().collect();
-                    let purpose = ChannelPurpose::Egress { attempt, target, seed, flags, payers, pools, wants };
-                    self.acquire_egress(&me, now, purpose)
-                }
-                None => EffectOutcome::Answer(Input::EgressAcquired { attempt, result: Err(ChannelRefusal::Gone) }),
-            },
-            Effect::Watch { attempt, leg } => self.run_and_continue(|| {
+            Effect::AcquireIngress { from } => {
+                let Some(me) = me() else { return EffectOutcome::Answer(Input::Admitted(Err(ChannelRefusal::Gone))) };
+                return self.acquire_ingress_channel(&me, &from, now);
+            }
+            Effect::AcquireEgress { attempt, target, seed, flags, payers, wants } => {
+                let Some(me) = me() else {
+                    return EffectOutcome::Answer(Input::EgressAcquired { attempt, result: Err(ChannelRefusal::Gone) });
+                };
+                let pools = call.channel_pools_for_attempt(attempt).cloned().collect();
+                let purpose = ChannelPurpose::Egress { attempt, target, seed, flags, payers, pools, wants };
+                return self.start_egress_admission(&me, now, purpose);
+            }
+            Effect::Watch { attempt, leg } => {
                 slot.set_watched_for_fraud();
                 self.fraud.report_attempt(now.mono, (id, attempt), leg);
-            }),
-            Effect::Delivered(delivery) => {
-                self.run_and_continue(|| self.deliveries.remember_delivery(now.mono, delivery))
             }
-            Effect::CheckDelivery(delivery) => self.check_delivery(call_ref_of(slot, actor), now, delivery),
-            Effect::Inquire { id, inquiry } => self.start_inquiry(call_ref_of(slot, actor), id, *inquiry),
-            Effect::ExpectCallback { caller, period } => self.run_and_continue(|| {
-                self.callbacks.expect_callback(&self.sip_sender.cluster, now.mono, caller, period)
-            }),
-            Effect::ListReservations { attempt } => EffectOutcome::Answer(attempt_reservations(slot, attempt)),
-            Effect::Reserve { attempt, wants } => {
-                self.extend_leg_reservation(slot, call_ref_of(slot, actor), attempt, &wants)
+            Effect::Delivered(delivery) => self.deliveries.remember_delivery(now.mono, delivery),
+            Effect::CheckDelivery(delivery) => return self.check_caller_id_recently_delivered(me(), now, delivery),
+            Effect::Inquire { id, inquiry } => return self.start_external_query(me(), id, *inquiry),
+            Effect::ExpectCallback { caller, period } => {
+                self.callbacks.expect_callback(&self.sip_sender.cluster, now.mono, caller, period);
             }
-            Effect::AwaitReconnect(absent) => {
-                self.run_and_continue(|| self.watch_for_reregistration(call_ref_of(slot, actor), *absent))
-            }
-            Effect::ReleaseIngress { from } => self.run_and_continue(|| self.release_leg_channel(slot, &from, true)),
-            Effect::ReleaseEgress { target } => {
-                self.run_and_continue(|| self.release_leg_channel(slot, &target, false))
-            }
+            Effect::ListReservations { attempt } => return EffectOutcome::Answer(attempt_reservations(slot, attempt)),
+            Effect::Reserve { attempt, wants } => return self.extend_leg_reservation(slot, me(), attempt, &wants),
+            Effect::AwaitReconnect(absent) => self.watch_for_reregistration(me(), *absent),
+            Effect::ReleaseIngress { from } => self.release_leg_channel(slot, &from, true),
+            Effect::ReleaseEgress { target } => self.release_leg_channel(slot, &target, false),
             Effect::Outcome { trunk, gateway, outcome } => {
                 self.traces.learnt(trace, now, (&trunk, &gateway), outcome);
-                self.run_and_continue(|| self.trunks.record_gateway_outcome(&trunk, &gateway, outcome, now.mono))
+                self.trunks.record_gateway_outcome(&trunk, &gateway, outcome, now.mono);
             }
-            Effect::Anchor { ports } => self.allocate_relay_ports(id, call_ref_of(slot, actor), trace, call, &ports),
-            Effect::UpdateMedia(update) => self.run_and_continue(|| self.media.update_media(slot, &update)),
-            Effect::Engine(request) => self.run_and_continue(|| self.media.command_engine(slot, *request)),
-            Effect::Voicemail(request) => {
-                self.run_and_continue(|| self.media.send_mailbox_request(slot, call_ref_of(slot, actor), *request))
+            Effect::Anchor { ports } => return self.allocate_relay_ports(id, me(), trace, call, &ports),
+            Effect::UpdateMedia(update) => self.media.update_media(slot, &update),
+            Effect::Engine(request) => self.media.send_media_engine_request(slot, *request),
+            Effect::Voicemail(request) => self.media.send_mailbox_request(slot, me(), *request),
+            Effect::StartRecording { accounts } => {
+                if let Some(me) = me() {
+                    self.media.start_recording(id, me, accounts);
+                }
             }
-            Effect::StartRecording { accounts } => self.run_and_continue(|| {
-                call_ref_of(slot, actor).map_or((), |me| self.media.start_recording(id, me, accounts))
-            }),
-            Effect::Siprec(request) => self.execute_siprec_request(call_ref_of(slot, actor), now, *request),
-            Effect::Stream(request) => {
-                self.run_and_continue(|| self.streams.execute_request(id, call_ref_of(slot, actor), *request))
-            }
+            Effect::Siprec(request) => return self.execute_siprec_request(me(), now, *request),
+            Effect::Stream(request) => self.streams.execute_request(id, me(), *request),
             // The result follows when the worker has closed the session.
-            Effect::FreeMedia if self.media.release_ports(slot) => EffectOutcome::Done,
-            Effect::FreeMedia => EffectOutcome::Answer(Input::MediaFreed(Box::default())),
+            Effect::FreeMedia if self.media.release_ports(slot) => {}
+            Effect::FreeMedia => return EffectOutcome::Answer(Input::MediaFreed(Box::default())),
             Effect::Record(record) => {
                 check_stored(self.records.store_cdr(&record));
-                self.run_and_continue(|| self.apply_cdr_operation((slot, trace), now, &record))
+                self.apply_cdr_operation((slot, trace), now, &record);
             }
-            Effect::Event(MetricEvent::TooManyTransactions) => self.run_and_continue(count_full_transaction_table),
-            Effect::Event(event) => self.run_and_continue(|| self.on_call_event(slot, &event)),
-            Effect::ActionEnded(action) => {
-                self.run_and_continue(|| self.feed.queue_reports(|| [EventReport::Action(id, action, now.wall)]))
-            }
-            Effect::Note(note) => self.run_and_continue(|| self.traces.decided(trace, now, note)),
+            Effect::Event(MetricEvent::TooManyTransactions) => count_full_transaction_table(),
+            Effect::Event(event) => self.on_call_event(slot, &event),
+            Effect::ActionEnded(action) => self.feed.queue_reports(|| [EventReport::Action(id, action, now.wall)]),
+            Effect::Note(note) => self.traces.decided(trace, now, note),
             // These are handled by the calling code.
-            Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Visit(_) | Effect::Ended => EffectOutcome::Done,
+            Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Visit(_) | Effect::Ended => {}
         }
+        EffectOutcome::Done
     }
 
     fn allocate_relay_ports(
@@ -262,11 +252,6 @@ impl CallEffectExecutor {
             self.media.restart_statistics(slot, *side);
         }
         self.trunks.count_call_event(event);
-    }
-
-    fn run_and_continue(&self, act: impl FnOnce()) -> EffectOutcome {
-        act();
-        EffectOutcome::Done
     }
 
     /// Applies a CDR operation to the call's SIP trace, the trunk statistics, the event log and the call's credit.
@@ -322,7 +307,12 @@ impl CallEffectExecutor {
         }
     }
 
-    fn check_delivery(&self, me: Option<CallRef>, now: Now, delivery: DeliveredCallerId) -> EffectOutcome {
+    fn check_caller_id_recently_delivered(
+        &self,
+        me: Option<CallRef>,
+        now: Now,
+        delivery: DeliveredCallerId,
+    ) -> EffectOutcome {
         if self.deliveries.contains(now.mono, &delivery) {
             return EffectOutcome::Answer(Input::DeliveryChecked(Some(delivery.caller)));
         }
@@ -336,7 +326,7 @@ impl CallEffectExecutor {
     }
 
     /// Starts an inquiry. Its reply is returned at once if it is known, and otherwise sent to the call later.
-    fn start_inquiry(&self, me: Option<CallRef>, id: u32, inquiry: ExternalQuery) -> EffectOutcome {
+    fn start_external_query(&self, me: Option<CallRef>, id: u32, inquiry: ExternalQuery) -> EffectOutcome {
         let Some(me) = me else { return EffectOutcome::Done };
         let input = move |reply| Input::Replied { id, reply: Box::new(reply) };
         let later = move |reply| _ = me.cast(CallMessage::Input(Box::new(input(reply))));
@@ -369,7 +359,7 @@ impl CallEffectExecutor {
         known.map_or(EffectOutcome::Done, |reply| EffectOutcome::Answer(input(reply)))
     }
 
-    fn acquire_ingress(self: &Arc<Self>, me: &CallRef, from: &AttemptTarget, now: Now) -> EffectOutcome {
+    fn acquire_ingress_channel(self: &Arc<Self>, me: &CallRef, from: &AttemptTarget, now: Now) -> EffectOutcome {
         let purpose = ChannelPurpose::Admit { from: from.clone() };
         let trunk = match from {
             AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk) => trunk,
@@ -417,13 +407,13 @@ impl CallEffectExecutor {
     /// Releases all channels, credit reservations and relay ports that a call still holds, when the call is removed.
     pub(crate) fn release_all_resources(&self, slot: &CallSlot) {
         slot.take_channels_and_mark_removed().iter().for_each(|trunk| self.trunks.release_channel(trunk));
-        self.return_reservations(slot);
+        self.release_reservations_of_removed_call(slot);
         self.media.release_ports(slot);
     }
 
     /// Acquires an attempt's egress channel and credit, then resolves its next hops. The result is returned at once if
     /// it is known locally, and otherwise sent to the call later.
-    fn acquire_egress(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
+    fn start_egress_admission(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
         let trunk = match purpose.channel_target() {
             AttemptTarget::User(_) => return self.on_channel_acquired(me, now, purpose),
             // A local party has no trunk channel.
@@ -449,7 +439,7 @@ impl CallEffectExecutor {
     }
 
     /// Continues after a call's wait for a channel or credit.
-    pub(crate) fn continue_after_wait(
+    pub(crate) fn resume_admission_after_wait(
         self: &Arc<Self>,
         me: &CallRef,
         now: Now,
@@ -457,9 +447,9 @@ impl CallEffectExecutor {
     ) -> EffectOutcome {
         let AdmissionResult { purpose, stage, result } = waited;
         match result {
-            Ok(()) if stage == AdmissionStage::Money => self.continue_with_credit(me, now, purpose),
+            Ok(()) if stage == AdmissionStage::Money => self.reserve_credit_then_resolve_hops(me, now, purpose),
             Ok(()) => self.on_channel_acquired(me, now, purpose),
-            Err(why) if matches!(&stage, AdmissionStage::Pool(pool) if self.admits_despite_refusal(&me.slot, pool, why)) => {
+            Err(why) if matches!(&stage, AdmissionStage::Pool(pool) if self.try_admit_despite_pool_refusal(&me.slot, pool, why)) => {
                 self.on_channel_acquired(me, now, purpose)
             }
             Err(why) => {
@@ -472,7 +462,7 @@ impl CallEffectExecutor {
                 }
                 let refusal = purpose.channel_direction();
                 EffectOutcome::Answer(if matches!(stage, AdmissionStage::Pool(_)) {
-                    refusal.of_account(why)
+                    refusal.account_limit_refusal_input(why)
                 } else {
                     refusal.refusal_input(why)
                 })
@@ -484,14 +474,19 @@ impl CallEffectExecutor {
     /// pools.
     fn on_channel_acquired(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
         match self.acquire_pool_channels(me, now, purpose) {
-            ControlFlow::Continue(purpose) => self.continue_with_credit(me, now, purpose),
+            ControlFlow::Continue(purpose) => self.reserve_credit_then_resolve_hops(me, now, purpose),
             ControlFlow::Break(performed) => performed,
         }
     }
 
     /// Continues a call's admission after it has all its channels, by reserving credit from the remaining paying
     /// accounts.
-    fn continue_with_credit(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
+    fn reserve_credit_then_resolve_hops(
+        self: &Arc<Self>,
+        me: &CallRef,
+        now: Now,
+        purpose: ChannelPurpose,
+    ) -> EffectOutcome {
         match self.reserve_credit_for_attempt(me, purpose) {
             ControlFlow::Continue(purpose) => self.resolve_next_hops(me, now, purpose),
             ControlFlow::Break(performed) => performed,

@@ -52,11 +52,18 @@ pub(crate) struct InviteForwarder {
     dispatch: OnceLock<Box<dyn Fn(ForwardedSipMessage) + Send + Sync>>,
 }
 
+/// An INVITE as it arrived, so that it can be forwarded again.
+#[derive(Clone)]
+struct UnansweredInvite {
+    bytes: Bytes,
+    flow: Flow,
+}
+
 #[derive(Default)]
 struct ForwardedInvites {
     by_key: FxHashMap<InviteKey, ForwardedInvite>,
     /// Those that came over a connection of this node and have had no response.
-    unanswered: FxHashMap<InviteKey, (Bytes, Flow)>,
+    unanswered: FxHashMap<InviteKey, UnansweredInvite>,
     /// The failed nodes about whose INVITEs the others are being asked.
     recalling: FxHashSet<NodeIncarnation>,
     /// The last retransmission of each of those INVITEs, whose next one may be 16 s away.
@@ -132,7 +139,7 @@ impl InviteForwarder {
             }
             ways.by_key.insert(key, ForwardedInvite { recipient, since: now, is_recalled: false });
             if is_kept {
-                ways.unanswered.insert(key, (Bytes::copy_from_slice(bytes), flow));
+                ways.unanswered.insert(key, UnansweredInvite { bytes: Bytes::copy_from_slice(bytes), flow });
             }
             self.len.store(ways.by_key.len(), Ordering::Relaxed);
         }
@@ -148,7 +155,7 @@ impl InviteForwarder {
     }
 
     /// Notes a message that another node sends through a socket of this one.
-    pub(crate) fn note_sent(&self, calls: &Calls, bytes: &[u8], flow: Flow) {
+    pub(crate) fn note_relayed_response(&self, calls: &Calls, bytes: &[u8], flow: Flow) {
         if flow.transport.is_reliable()
             && self.len.load(Ordering::Relaxed) > 0
             && let Some(response) = UnparsedMessagePeek::of(bytes).filter(|peek| peek.code.is_some())
@@ -177,8 +184,9 @@ impl InviteForwarder {
                 !way.is_recalled
             });
         }
-        for (key, (bytes, flow)) in lost {
-            let is_taken = UnparsedMessagePeek::of(&bytes).is_some_and(|peek| calls.takeover.invites.is_taken(&peek));
+        for (key, UnansweredInvite { bytes, flow }) in lost {
+            let is_taken =
+                UnparsedMessagePeek::of(&bytes).is_some_and(|peek| calls.takeover.invites.is_invite_taken_over(&peek));
             if !is_taken && !self.forward_new_call(&calls.cluster, key, &bytes, flow, &[]) {
                 respond_503(calls, bytes, flow);
             }
@@ -193,8 +201,8 @@ impl InviteForwarder {
         cluster.forward_sip_message(way.recipient.node, bytes, flow, &[])
     }
 
-    /// Like [`Self::forward_cancel`], for a retransmitted INVITE. If its node has failed, it is held until the call is known
-    /// not to have been taken over. Only then is the result `false`, so that it starts the call again.
+    /// Like [`Self::forward_cancel`], for a retransmitted INVITE. If its node has failed, it is held until the call is
+    /// known not to have been taken over. Only then is the result `false`, so that it starts the call again.
     pub(crate) fn forward_retransmitted_invite(
         &self,
         calls: &Arc<Calls>,
@@ -209,7 +217,7 @@ impl InviteForwarder {
         let carry = || calls.cluster.forward_sip_message(recipient.node, bytes, flow, &[]);
         if is_recalled {
             // A node that returns from a partition may still have the call.
-            return calls.takeover.invites.absorbs_invite(peek, bytes, flow)
+            return calls.takeover.invites.drop_or_hold_invite(peek, bytes, flow)
                 || calls.cluster.is_up(recipient.node) && carry();
         }
         if !recipient.is_over(&calls.cluster.replicated_state()) && carry() {

@@ -112,7 +112,7 @@ impl MediaRelayControl {
                 })
             }
         };
-        self.end_reservation(id);
+        self.release_port_reservation(id);
         match given {
             Ok(local) => Some(local),
             Err(error) => {
@@ -143,7 +143,7 @@ impl MediaRelayControl {
     }
 
     /// Passes a call's request to its media engine.
-    pub(crate) fn command_engine(&self, slot: &CallSlot, request: MediaEngineRequest) {
+    pub(crate) fn send_media_engine_request(&self, slot: &CallSlot, request: MediaEngineRequest) {
         let Some(session) = slot.relay_session() else { return };
         let command = match request {
             MediaEngineRequest::Configure(plan) => MediaEngineCommand::Configure(plan),

@@ -86,12 +86,12 @@ impl Overload {
     }
 
     /// When a new request had last waited for [`TAKEOVER_THROTTLE_QUEUE_DELAY`].
-    pub(crate) fn last_delayed_request(&self) -> Option<Instant> {
+    pub(crate) fn last_delayed_request_time(&self) -> Option<Instant> {
         Some(self.delayed_at.load(Relaxed)).filter(|at| *at > 0).map(Instant::from_micros)
     }
 
     /// The trunks, their accounts and the SIP users that are losing calls.
-    pub(crate) fn list_affected_parties(&self, view: &View) -> Vec<Subject> {
+    pub(crate) fn list_parties_losing_calls(&self, view: &View) -> Vec<Subject> {
         let subjects = |source: &FairShareGroup| match source {
             FairShareGroup::Trunk(name) => {
                 let account = view.trunk(name).and_then(|trunk| trunk.account.clone());
@@ -104,7 +104,7 @@ impl Overload {
     }
 
     /// Sets when [`Self::measure_scheduler_delay`] should run next.
-    pub(crate) fn expect_tick(&self, due: Instant) {
+    pub(crate) fn set_next_measurement_time(&self, due: Instant) {
         self.next_tick_us.store(due.as_micros(), Relaxed);
     }
 

@@ -1,8 +1,8 @@
 //! The channel limits of accounts, SIP users and DIDs. They are acquired in addition to a trunk's channel, and enforced
 //! just as exactly, since each is a trunk without gateways: a [pool](PoolKind).
 //!
-//! A call takes one channel of a pool however many of its legs need it. [`Call::accounts_with_channels`] and [`Call::channel_pools`] decide
-//! which channels a call keeps, both while it runs and after a takeover.
+//! A call takes one channel of a pool however many of its legs need it. [`Call::accounts_with_channels`] and
+//! [`Call::channel_pools`] decide which channels a call keeps, both while it runs and after a takeover.
 
 use crate::calls::call_ref::CallRef;
 use crate::calls::slot::CallSlot;
@@ -33,19 +33,21 @@ impl CallEffectExecutor {
                 continue;
             }
             if purpose.bypasses_limits() {
-                self.adopt_pool(&me.slot, pool);
+                self.acquire_pool_channel_without_limit(&me.slot, pool);
                 continue;
             }
             match self.acquire_channel(me, pool, now, &purpose) {
                 ChannelAcquisition::Now => {}
-                ChannelAcquisition::Refused(why) if self.admits_despite_refusal(&me.slot, &pool.name, why) => {}
+                ChannelAcquisition::Refused(why) if self.try_admit_despite_pool_refusal(&me.slot, &pool.name, why) => {}
                 ChannelAcquisition::Refused(why) => {
                     self.release_leg_channel(
                         &me.slot,
                         purpose.channel_target(),
                         matches!(purpose, ChannelPurpose::Admit { .. }),
                     );
-                    return ControlFlow::Break(EffectOutcome::Answer(purpose.channel_direction().of_account(why)));
+                    return ControlFlow::Break(EffectOutcome::Answer(
+                        purpose.channel_direction().account_limit_refusal_input(why),
+                    ));
                 }
                 ChannelAcquisition::Later => return ControlFlow::Break(EffectOutcome::Done),
             }
@@ -54,7 +56,7 @@ impl CallEffectExecutor {
     }
 
     /// Whether a call goes on although a pool has refused it. Without a paid channel, it bursts if it can pay for that.
-    pub(crate) fn admits_despite_refusal(&self, slot: &CallSlot, pool: &str, why: ChannelRefusal) -> bool {
+    pub(crate) fn try_admit_despite_pool_refusal(&self, slot: &CallSlot, pool: &str, why: ChannelRefusal) -> bool {
         // Another member of a ring group may have got the last channel for this call.
         if holds_pool(slot, pool) {
             return true;
@@ -64,7 +66,7 @@ impl CallEffectExecutor {
         let (Some(paid), Some(row)) = (view.limited(pool), view.account(account)) else { return true };
         if why != ChannelRefusal::Channels {
             // It is unknown whether the paid channels are in use, so the customer is not charged.
-            self.adopt_pool(slot, paid);
+            self.acquire_pool_channel_without_limit(slot, paid);
             return true;
         }
         let is_free = row.limits.burst_price.is_none_or(|price| price.is_zero());
@@ -83,7 +85,12 @@ impl CallEffectExecutor {
 
     /// Releases the pools' channels that the call no longer needs, and those that it has twice because several legs
     /// waited for one at the same time. Only the pools that `selects` accepts, by kind and subject, are considered.
-    pub(crate) fn release_pools(&self, slot: &CallSlot, call: &Call, selects: impl Fn(PoolKind, &str) -> bool) {
+    pub(crate) fn release_spare_pool_channels(
+        &self,
+        slot: &CallSlot,
+        call: &Call,
+        selects: impl Fn(PoolKind, &str) -> bool,
+    ) {
         let is_spare = |name: &Name, earlier: &[Name]| {
             let Some((kind, subject)) = PoolKind::parse(name) else { return false };
             let is_needed = || {
@@ -102,7 +109,7 @@ impl CallEffectExecutor {
     }
 
     /// Acquires the pools' channels of a call taken over from another node.
-    pub(crate) fn adopt_pools(&self, slot: &CallSlot, call: &Call) {
+    pub(crate) fn adopt_pool_channels(&self, slot: &CallSlot, call: &Call) {
         for account in call.bursting_accounts() {
             slot.add_channel(&PoolKind::Burst.name_for(account));
         }
@@ -110,12 +117,12 @@ impl CallEffectExecutor {
         let of_legs = call.channel_pools().filter_map(|name| view.limited(name));
         let of_accounts = with_resellers(&view, call.accounts_with_channels()).filter_map(|account| view.pool(account));
         for pool in with_paid_pools(&view, of_legs.chain(of_accounts)) {
-            self.adopt_pool(slot, pool);
+            self.acquire_pool_channel_without_limit(slot, pool);
         }
     }
 
     /// Counts the call in a pool without checking its limits.
-    fn adopt_pool(&self, slot: &CallSlot, pool: &Trunk) {
+    fn acquire_pool_channel_without_limit(&self, slot: &CallSlot, pool: &Trunk) {
         if !holds_pool(slot, &pool.name) && slot.add_channel(&pool.name) {
             self.trunks.count_channel_without_limit(pool);
         }
@@ -173,7 +180,7 @@ pub(crate) enum ChannelDirection {
 
 impl ChannelDirection {
     /// Like [`Self::refusal_input`], for an account's limit, which the CDR must not attribute to the carrier.
-    pub(crate) const fn of_account(self, why: ChannelRefusal) -> Input {
+    pub(crate) const fn account_limit_refusal_input(self, why: ChannelRefusal) -> Input {
         match (self, why) {
             (Self::Egress(_), ChannelRefusal::Channels) => self.refusal_input(ChannelRefusal::AccountLimit),
             (Self::Egress(_), ChannelRefusal::Rate) => self.refusal_input(ChannelRefusal::AccountRate),

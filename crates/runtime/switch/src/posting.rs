@@ -51,13 +51,13 @@ impl ClusterAccess for Calls {
     }
 
     fn has_call(&self, call: CallId) -> bool {
-        self.takeover.has_call(call)
+        self.takeover.has_call_or_checkpoint(call)
     }
 }
 
 impl Ledger for Calls {
     fn node_run(&self) -> Option<NodeRun> {
-        self.effects.credit.node_run()
+        self.effects.credit.ledger_process_id()
     }
 
     fn is_open(&self) -> bool {

@@ -86,11 +86,17 @@ impl Registrar {
     }
 }
 
+#[derive(Default)]
+struct AorSupervisorMailbox {
+    actor: ActorHandle<AorSupervisorMessage>,
+    queued_registers: Arc<AtomicUsize>,
+}
+
 /// The entry point for REGISTERs.
 #[derive(Clone)]
 pub struct Registrations {
     registrar: Arc<Registrar>,
-    mailboxes: Arc<Vec<(ActorHandle<AorSupervisorMessage>, Arc<AtomicUsize>)>>,
+    mailboxes: Arc<Vec<AorSupervisorMailbox>>,
     shard_sync: Arc<RegistrationShardSync>,
     held_registers: Arc<HeldRegisters>,
     connections: Arc<connections::AorsByConnection>,
@@ -99,7 +105,7 @@ pub struct Registrations {
 impl Registrations {
     /// Creates the entry point that distributes REGISTERs over the registration supervisors.
     pub(crate) fn new(registrar: Arc<Registrar>) -> Self {
-        let mailboxes = Arc::new((0..AOR_SUPERVISOR_COUNT).map(|_| Default::default()).collect());
+        let mailboxes = Arc::new((0..AOR_SUPERVISOR_COUNT).map(|_| AorSupervisorMailbox::default()).collect());
         Self {
             registrar,
             mailboxes,
@@ -115,7 +121,7 @@ impl Registrations {
         let Registrar { contacts, contexts, .. } = &*self.registrar;
         let now = supervise::now();
         let view = contexts.tables.view();
-        for aor in contacts.list_names().iter().filter_map(|name| contacts.find_bindings(name, now)) {
+        for aor in contacts.list_all_aor_names().iter().filter_map(|name| contacts.find_bindings(name, now)) {
             let owner = ::registrar::owner_of(aor.name());
             let user = match aor.name().ends_with("@trunk.invalid") {
                 true => view.trunk(owner).and_then(|trunk| trunk.ingress.as_ref()?.username.as_deref()),
@@ -152,7 +158,7 @@ impl Registrations {
     /// Handles the response to a keepalive or a probe. Returns `false` if the branch belongs to neither.
     pub(crate) fn handle_options_response(&self, branch: &[u8], status: u16) -> bool {
         let Some(token) = keepalive::token_in_branch(branch) else { return false };
-        self.registrar.failed_edges.handle_response(&self.registrar, token, status);
+        self.registrar.failed_edges.extend_binding_on_probe_response(&self.registrar, token, status);
         true
     }
 
@@ -160,7 +166,7 @@ impl Registrations {
     /// binding expires as usual.
     pub(crate) fn report_closed_connection(&self, flow: Flow) {
         let cluster = &self.registrar.cluster;
-        for aor in self.connections.remove(flow.connection) {
+        for aor in self.connections.take_aors(flow.connection) {
             match cluster.shard_owner(shard_of(&aor), supervise::now().mono) {
                 ShardOwner::Ours => self.process_closed_connection(aor, cluster.own_node_id(), flow.connection),
                 ShardOwner::Of(owner)
@@ -186,7 +192,7 @@ impl Registrations {
         }
         let (reply, had_bindings) = tokio::sync::oneshot::channel();
         self.mailboxes[usize::from(shard) % AOR_SUPERVISOR_COUNT]
-            .0
+            .actor
             .cast(AorSupervisorMessage::Unregister(aor.into(), reply));
         had_bindings.await.ok()
     }
@@ -194,7 +200,7 @@ impl Registrations {
     fn process_closed_connection(&self, aor: Arc<str>, edge: NodeId, connection: u64) {
         if self.registrar.cluster.shard_owner(shard_of(&aor), supervise::now().mono) == ShardOwner::Ours {
             self.mailboxes[usize::from(shard_of(&aor)) % AOR_SUPERVISOR_COUNT]
-                .0
+                .actor
                 .cast(AorSupervisorMessage::Closed(aor, edge, connection));
         }
     }
@@ -230,14 +236,15 @@ impl Registrations {
             false => Some(Box::new(pending)),
         };
         if let Some(pending) = refused.filter(|pending| pending.forwarded_to.is_none()) {
-            self.handle_without_owner(&pending.request, &pending.flow);
+            self.reject_or_drop_unowned_register(&pending.request, &pending.flow);
         }
     }
 
     /// Handles a REGISTER for an AoR that this node serves. If its supervisor's queue is full, the request is dropped
     /// and counted, and the phone retransmits.
     fn process_register(&self, aor: Arc<str>, request: Message, flow: Flow) {
-        let (mailbox, waiting) = &self.mailboxes[usize::from(shard_of(&aor)) % AOR_SUPERVISOR_COUNT];
+        let AorSupervisorMailbox { actor: mailbox, queued_registers: waiting } =
+            &self.mailboxes[usize::from(shard_of(&aor)) % AOR_SUPERVISOR_COUNT];
         if waiting.fetch_add(1, Ordering::Relaxed) >= MAX_QUEUED_REGISTERS {
             waiting.fetch_sub(1, Ordering::Relaxed);
             metrics::counter!("tandem_queue_full_total", "queue" => "registrations").increment(1);
@@ -254,7 +261,7 @@ impl Registrations {
 
     /// Handles a REGISTER while no node may serve its AoR. A rejected phone waits a minute or more, so over UDP we do
     /// not respond, and the phone retransmits for half a minute (RFC 3261 §17.1.2.2).
-    fn handle_without_owner(&self, request: &Message, flow: &Flow) {
+    fn reject_or_drop_unowned_register(&self, request: &Message, flow: &Flow) {
         counters::count_rejection("no_owner");
         if !flow.transport.is_reliable() {
             return;
@@ -267,7 +274,7 @@ impl Registrations {
     }
 
     /// Handles a registration message from another node; returns `false` if it cannot be decoded.
-    pub(crate) fn receive_message(&self, from: NodeId, body: &[u8], reply: Option<ReplySender>) -> bool {
+    pub(crate) fn receive_node_message(&self, from: NodeId, body: &[u8], reply: Option<ReplySender>) -> bool {
         let Some(message) = wire::RegistrationMeshMessage::decode(body) else { return false };
         let contacts = &self.registrar.contacts;
         let now = supervise::now();
@@ -287,7 +294,7 @@ impl Registrations {
             (wire::RegistrationMeshMessage::Fetch { shards, after }, Some(reply)) => {
                 reply.send(contacts.export_page(&shards, after.as_deref(), now).encode(encoding));
             }
-            (wire::RegistrationMeshMessage::Lookup(aor), Some(reply)) if self.is_incomplete(&aor) => {
+            (wire::RegistrationMeshMessage::Lookup(aor), Some(reply)) if self.is_awaiting_bindings_transfer(&aor) => {
                 let registrar = Arc::clone(&self.registrar);
                 supervise::spawn(async move {
                     distributed::fetch_from_all_nodes(&registrar, &aor).await;
@@ -309,7 +316,7 @@ impl Registrations {
     }
 
     /// Whether this node owns an AoR but may not have received its bindings yet.
-    fn is_incomplete(&self, aor: &str) -> bool {
+    fn is_awaiting_bindings_transfer(&self, aor: &str) -> bool {
         let cluster = &self.registrar.cluster;
         let shard = shard_of(aor);
         cluster.replicated_state().shard(shard).owner == Some(cluster.own_node_id())
@@ -345,7 +352,7 @@ impl Registrations {
         let [due, late] =
             self.held_registers.take_ready_and_expired(now, |shard| self.registrar.cluster.shard_owner(shard, now));
         due.into_iter().for_each(|pending| self.route_to_serving_node(pending));
-        late.iter().for_each(|pending| self.handle_without_owner(&pending.request, &pending.flow));
+        late.iter().for_each(|pending| self.reject_or_drop_unowned_register(&pending.request, &pending.flow));
     }
 }
 
@@ -353,10 +360,10 @@ impl Registrations {
 pub(crate) fn supervision_plan(registrations: &Registrations) -> SupervisorSpec {
     let shards = (0..AOR_SUPERVISOR_COUNT).map(|index| {
         let shared = registrations.clone();
-        let waiting = Arc::clone(&registrations.mailboxes[index].1);
+        let waiting = Arc::clone(&registrations.mailboxes[index].queued_registers);
         ChildSpec::new("registrations", move |up| {
             let shared = shared.clone();
-            async move { supervisor::spawn(shared.registrar, shared.mailboxes[index].0.clone(), index, up).await }
+            async move { supervisor::spawn(shared.registrar, shared.mailboxes[index].actor.clone(), index, up).await }
         })
         .with_queue(move || waiting.load(Ordering::Relaxed) as u64)
     });

@@ -115,7 +115,7 @@ impl CallReplication {
         let until = now.mono + backup.map_or(Duration::ZERO, |backup| backup.timeout + extra_wait);
         let has_second_standby = backup.is_some_and(|backup| backup.second.is_some());
         let second_waiter = if has_second_standby { waiter.clone() } else { None };
-        let again = (second_waiter, bytes.clone());
+        let second_bytes = bytes.clone();
         let put = |WrittenCheckpoint { number, dismissed_standby, previous_standby, is_known }| {
             let Some(backup) = backup else { return };
             let urgency =
@@ -153,9 +153,9 @@ impl CallReplication {
             self.replicate_to_second_standby(
                 host,
                 id,
-                (slot, again.0.as_ref()),
+                (slot, second_waiter.as_ref()),
                 backup,
-                (number, now.mono, again.1),
+                (number, now.mono, second_bytes),
                 urgency,
             );
         }
@@ -261,16 +261,16 @@ impl CallReplication {
             host.on_new_incarnation();
         }
         let peers = mesh.peers();
-        self.pending_deletions.follow_fenced_standbys(host, &peers);
+        self.pending_deletions.stop_waiting_for_fenced_standbys(host, &peers);
         let backups = pick_standbys(host.cluster(), &peers);
         let moved = **self.standbys.load() != backups;
         if moved {
             self.standbys.store(Arc::new(backups));
         }
         let lost = self.streams.load().values().fold(false, |lost, (stream, _)| stream.take_lost_flag() | lost);
-        self.scan_calls(host, now, moved || lost);
+        self.sync_standbys_of_calls(host, now, moved || lost);
         for (node, (stream, _)) in self.streams.load().iter() {
-            if let Some(watermark) = self.pending_deletions.watermark(host, *node, now) {
+            if let Some(watermark) = self.pending_deletions.deletions_confirmed_until(host, *node, now) {
                 stream.put_watermark(watermark, now);
             }
         }
@@ -281,7 +281,7 @@ impl CallReplication {
 
     /// Scans the next share of this node's calls, or all of them with `at_all`, and sends their standbys any missing
     /// state.
-    fn scan_calls(&self, host: &impl ReplicationHost, now: Instant, at_all: bool) {
+    fn sync_standbys_of_calls(&self, host: &impl ReplicationHost, now: Instant, at_all: bool) {
         let parts = host.partition_count();
         let count = if at_all { parts } else { parts.div_ceil(REPLICATION_SCAN_PASSES) };
         let first = self.next_partition.fetch_add(count, Ordering::Relaxed);

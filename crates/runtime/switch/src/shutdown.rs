@@ -66,7 +66,7 @@ async fn wait_for_handover(calls: &Calls, data_dir: &Path, deadline: Instant) {
     let halfway = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
     while Instant::now() < deadline {
         if Instant::now() >= halfway {
-            calls.takeover.hurry_drain();
+            calls.takeover.skip_party_probes_in_drain();
         }
         // An undrain request sent just before may have been applied after our drain.
         if hands_on && !is_draining(calls) {

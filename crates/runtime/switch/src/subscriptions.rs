@@ -69,7 +69,7 @@ impl Subscriptions {
         tokio::select! {
             biased;
             why = self.notify_subscribers() => why,
-            why = self.update_phones() => why,
+            why = self.run_text_and_mwi_delivery() => why,
             why = self.commit_relayed_mwi() => why,
         }
     }
@@ -85,7 +85,7 @@ impl Subscriptions {
             if self.table.lock().is_empty() {
                 self.woken.notified().await;
             }
-            let watched = self.take_over();
+            let watched = self.adopt_orphans_and_list_watched_users();
             let (activity, ()) =
                 tokio::join!(heard.poll_all_nodes(&self.calls, &watched), copies.send_records(cluster, &self.table));
             for (id, notification) in self.begin_due_notifies(&watched, &activity) {
@@ -102,7 +102,7 @@ impl Subscriptions {
 
     /// Takes over the subscriptions of failed nodes, if it serves their subscribers' shards, and its own from before a
     /// restart. Returns the users that this node's subscriptions watch.
-    fn take_over(&self) -> UserWatchList {
+    fn adopt_orphans_and_list_watched_users(&self) -> UserWatchList {
         let cluster = &self.calls.cluster;
         let now = supervise::now().mono;
         let me = cluster.own_node_id();
@@ -152,7 +152,7 @@ impl Subscriptions {
                 // The phone has subscribed during the poll, so the user would appear idle.
                 EventPackage::Dialog | EventPackage::Presence => continue,
             };
-            due.extend(subscription.is_due(&state, record.until <= now).then_some((id, state)));
+            due.extend(subscription.is_notify_due(&state, record.until <= now).then_some((id, state)));
         }
         due.into_iter().filter_map(|(id, state)| Some((id, table.begin_notify(id, state, now)?))).collect()
     }
@@ -160,10 +160,10 @@ impl Subscriptions {
     async fn send_notify(self: Arc<Self>, id: u64, notification: PreparedNotify) {
         let clients = &self.clients;
         let is_adopted = notification.is_adopted;
-        let flow = if is_adopted { self.find_phone(&notification).await } else { Some(notification.flow) };
+        let flow = if is_adopted { self.find_flow_to_subscriber(&notification).await } else { Some(notification.flow) };
         let exchange = async {
             let Some(flow) = flow else { return std::future::pending().await };
-            let branch = clients.routed_branch();
+            let branch = clients.new_branch_with_node_id();
             clients
                 .send_request(
                     &branch,
@@ -179,11 +179,11 @@ impl Subscriptions {
         } else {
             exchange.await
         };
-        self.table.lock().end_notify(id, code, supervise::now().mono);
+        self.table.lock().handle_notify_result(id, code, supervise::now().mono);
     }
 
     /// The flow to a phone whose node has failed. Behind NAT or on a connection, only its next REGISTER opens one.
-    async fn find_phone(&self, notification: &PreparedNotify) -> Option<Flow> {
+    async fn find_flow_to_subscriber(&self, notification: &PreparedNotify) -> Option<Flow> {
         let former = notification.flow;
         let cluster = &self.calls.cluster;
         let aor = registrations::user_aor(self.calls.contexts.tables.view().user(&notification.subscriber)?);
@@ -212,7 +212,7 @@ impl Subscriptions {
         let served: Vec<u64> = table.served_subscriptions().map(|(id, ..)| id).collect();
         for last in served.into_iter().filter_map(|id| table.begin_notify(id, NotifyState::Deactivated, now)) {
             let flow = last.flow;
-            let branch = self.clients.routed_branch();
+            let branch = self.clients.new_branch_with_node_id();
             self.clients
                 .sip_sender
                 .send_message(last.write_request(&flow, &self.clients.advertised_address(&flow), &branch), &flow);

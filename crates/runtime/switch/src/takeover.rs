@@ -119,13 +119,13 @@ impl Takeover {
                 self.offer_replicas();
                 self.probe_silent_nodes();
             }
-            self.follow_reclaim(now);
-            self.follow_drain();
+            self.start_reclaim_if_due(now);
+            self.start_drain_pass_if_draining();
             self.start_audio_watch_if_needed(now);
-            self.follow_party_keepalives(now);
+            self.start_party_keepalives_if_due(now);
         }
         self.invites.remove_expired(now);
-        self.report_undecided_cdrs(now);
+        self.publish_undecided_cdr_status(now);
         let waiting = u32::try_from(self.queued_count() + self.postponed_count()).unwrap_or(u32::MAX);
         metrics::gauge!("tandem_takeover_waiting").set(f64::from(waiting));
     }
@@ -140,7 +140,7 @@ impl Takeover {
     /// Some of these calls may have ended when their node failed.
     pub(crate) fn count_unconfirmed_channels(&self, trunk: &str) -> usize {
         let slots = self.calls.list_calls().into_iter().map(|(_, call)| call.slot);
-        let unconfirmed = slots.filter(|slot| slot.with_replica_tracker(|replica| replica.is_unconfirmed()));
+        let unconfirmed = slots.filter(|slot| slot.with_replica_tracker(|replica| replica.is_takeover_unconfirmed()));
         let running: usize = unconfirmed.map(|slot| slot.count_channels_of(trunk)).sum();
         running + self.queue.count_channels(trunk) + self.postponed.count_channels(trunk)
     }
@@ -157,7 +157,8 @@ impl Takeover {
         self.queue.note_response(now, id, remote, outcome);
         match outcome {
             TakeoverReinviteResponse::Answered => {
-                if let Some(took) = slot.with_replica_tracker(|replica| replica.note_leg_moved(now)) {
+                if let Some(took) = slot.with_replica_tracker(|replica| replica.count_moved_leg_and_measure_outage(now))
+                {
                     count_takeover("kept");
                     metrics::histogram!("tandem_takeover_seconds").record(took.as_secs_f64());
                 }

@@ -66,17 +66,18 @@ impl<T> TimerWheels<T> {
     }
 
     /// Whether the task that advances the wheels may skip all ticks before `end`, with [`Self::sleep_until_woken`].
-    pub fn may_sleep_until(&self, end: Instant) -> bool {
+    pub fn try_reserve_sleep_until(&self, end: Instant) -> bool {
         // Set first, so that a timer that is armed meanwhile is either found or ends the sleep.
         self.sleeps_until.store(end.as_micros(), SeqCst);
-        let is_free = self.wheels.iter().all(|wheel| wheel.lock().is_free_before(end));
+        let is_free = self.wheels.iter().all(|wheel| wheel.lock().has_no_timer_before(end));
         if !is_free {
             self.sleeps_until.store(0, SeqCst);
         }
         is_free
     }
 
-    /// Sleeps for `pause`, or until a timer is armed that expires before the time given to [`Self::may_sleep_until`].
+    /// Sleeps for `pause`, or until a timer is armed that expires before the time given to
+    /// [`Self::try_reserve_sleep_until`].
     pub async fn sleep_until_woken(&self, pause: Duration) {
         let _ = tokio::time::timeout(pause, self.earlier_timer_armed.notified()).await;
     }
@@ -122,7 +123,7 @@ impl<T> TimerWheel<T> {
         list.push(entry);
     }
 
-    fn is_free_before(&self, end: Instant) -> bool {
+    fn has_no_timer_before(&self, end: Instant) -> bool {
         self.armed == 0 || (self.next_tick..tick_of(end)).all(|at| self.slots[slot_of(at)].is_empty())
     }
 
@@ -173,13 +174,13 @@ mod tests {
     async fn ticks_are_skipped_only_while_no_timer_is_due() {
         let timers = TimerWheels::new(ms(0));
         timers.arm_timer(ms(75), "a");
-        assert!(timers.may_sleep_until(ms(50)) && !timers.may_sleep_until(ms(100)));
-        assert!(timers.may_sleep_until(ms(50)));
+        assert!(timers.try_reserve_sleep_until(ms(50)) && !timers.try_reserve_sleep_until(ms(100)));
+        assert!(timers.try_reserve_sleep_until(ms(50)));
         timers.arm_timer(ms(20), "b");
         let slept =
             tokio::time::timeout(Duration::from_secs(5), timers.sleep_until_woken(Duration::from_secs(60))).await;
         assert!(slept.is_ok(), "an earlier timer ends the sleep");
-        assert!(!timers.may_sleep_until(ms(50)));
+        assert!(!timers.try_reserve_sleep_until(ms(50)));
     }
 
     #[test]

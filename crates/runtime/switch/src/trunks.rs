@@ -308,10 +308,11 @@ impl Trunks {
         let mut gateways = runtime.gateways.lock();
         let Some(index) = gateways.gateways().iter().position(|g| &*g.row().address == gateway) else { return };
         let Some(machine) = gateways.gateway_mut(index) else { return };
-        let before = (machine.state(), machine.poll_timeout());
+        let state_before = machine.state();
+        let timeout_before = machine.poll_timeout();
         let address = Arc::clone(&machine.row().address);
         machine.handle_call(now, learnt);
-        let moved = before.0 != machine.state() || machine.poll_timeout() < before.1;
+        let moved = state_before != machine.state() || machine.poll_timeout() < timeout_before;
         drop(gateways);
         runtime.faults.lock().record_gateway_fault(&address, TrunkFault::of_call(outcome));
         if moved {

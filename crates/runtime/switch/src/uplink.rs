@@ -134,8 +134,8 @@ pub(crate) fn monitor_service(calls: &Arc<Calls>, data_dir: &Path, is_witness: b
         let (monitor, data_dir, is_witness, is_own_drain) = &mut *state;
         let monitor = &*monitor;
         if monitor.calls.cluster.mesh().is_some() && !*is_witness {
-            let drain = monitor.drain_while_unfit(data_dir, is_own_drain);
-            tokio::join!(biased; monitor.sample_periodically(), monitor.watch_sip(), monitor.watch_media(), monitor.send_reports(), drain);
+            let drain = monitor.drain_while_offline_or_cpu_starved(data_dir, is_own_drain);
+            tokio::join!(biased; monitor.sample_periodically(), monitor.run_sip_probe_loop(), monitor.run_media_probe_loop(), monitor.send_reports(), drain);
         }
     })
 }
@@ -163,7 +163,7 @@ impl UplinkMonitor {
                 && began >= resign_at
             {
                 resign_at = began + STARVED_LEADER_RESIGN_INTERVAL;
-                mesh.resign(self.relieving_nodes(false));
+                mesh.resign(self.nodes_able_to_take_calls(false));
             }
         }
     }
@@ -229,7 +229,7 @@ impl UplinkMonitor {
 
     /// The nodes that can relieve this one if it is starved. A drain starts only towards a node without any recent
     /// stall, because nodes that share a machine starve at slightly different times.
-    fn relieving_nodes(&self, has_started: bool) -> Vec<NodeId> {
+    fn nodes_able_to_take_calls(&self, has_started: bool) -> Vec<NodeId> {
         let is_fit =
             |report: &NodeReachabilityReport| !report.is_lost && !report.is_starved && (has_started || !report.is_slow);
         let cluster = &self.calls.cluster;
@@ -267,7 +267,7 @@ impl UplinkMonitor {
             is_unreachable,
             quiet_ms: u32::try_from(quiet.as_millis()).unwrap_or(u32::MAX),
             has_calls,
-            has_guests: calls.cluster.reachability.has_guest_calls(is_here),
+            has_guests: calls.cluster.reachability.prune_and_check_foreign_shard_calls(is_here),
             unreachable: trunks.unreachable_trunks(now),
             partners: observed.recent.iter().copied().filter(|it| !view.trunks_from(it.ip()).is_empty()).collect(),
             is_full: calls.effects.media.is_full(),
@@ -293,7 +293,7 @@ impl UplinkMonitor {
                 trunks.send_report(&report);
                 sent = Some((now, report.clone()));
             }
-            trunks.store_report(cluster.own_node_id(), report);
+            trunks.store_reachability_report(cluster.own_node_id(), report);
             self.reported.notify_one();
             let _ =
                 timeout(supervise::until_tick(REACHABILITY_REPORT_INTERVAL), cluster.reachability.changed.notified())
@@ -303,7 +303,7 @@ impl UplinkMonitor {
 
     /// Drains the node while it has no uplink or is starved. Compares the wanted with the actual state on every tick,
     /// because rejoining the cluster may end a drain.
-    async fn drain_while_unfit(&self, data_dir: &Path, is_own_drain: &mut bool) {
+    async fn drain_while_offline_or_cpu_starved(&self, data_dir: &Path, is_own_drain: &mut bool) {
         let calls = &*self.calls;
         let cluster = &self.calls.cluster;
         loop {
@@ -315,7 +315,8 @@ impl UplinkMonitor {
             let replicated = cluster.replicated_state();
             // Never drain the last node in service: its uplink may come back, and no other node could take the calls.
             let has_others = replicated.members().values().any(|member| member.id != me && member.carries());
-            let is_starved = self.observed.lock().health.is_starved && !self.relieving_nodes(*is_own_drain).is_empty();
+            let is_starved =
+                self.observed.lock().health.is_starved && !self.nodes_able_to_take_calls(*is_own_drain).is_empty();
             let is_wanted = is_starved || cluster.has_lost_uplink() && has_others;
             // A starved node's lease has often just expired when it gets to run.
             let has_quorum = is_starved || cluster.holds_lease(supervise::now().mono);

@@ -35,17 +35,17 @@ pub enum NodeConnectivity {
 
 impl ConnectedCall {
     /// Ends the open rows at the last audio, with a reason that tells whether that is proved.
-    fn stop_billed_time(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+    fn stop_billing_at_last_audio(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
         let (now, is_proved) =
             self.audio_watch().map_or((context.now, false), |watch| (watch.last_present, watch.is_proved));
         let reason = if is_proved { CDR_REASON_ENDED_WHILE_DOWN } else { CDR_REASON_ENDED_ELSEWHERE };
-        self.write_rows(core, &NodeContextWithTime { now, ..*context }, reason, CdrOperation::Revise);
+        self.write_cdr_rows(core, &NodeContextWithTime { now, ..*context }, reason, CdrOperation::Revise);
     }
 }
 
 impl AudioPresenceWatch {
     /// For how long each side has been `quiet`, without the time in which this node was still waiting for its audio.
-    fn absence_of_parties(&self, now: Instant, quiet: [Option<Duration>; 2]) -> [Option<Duration>; 2] {
+    fn silence_duration_per_side(&self, now: Instant, quiet: [Option<Duration>; 2]) -> [Option<Duration>; 2] {
         SIDES.map(|side| {
             let quiet = quiet[side.index()]?;
             let listens_until = self.listens_until[side.index()];
@@ -56,7 +56,7 @@ impl AudioPresenceWatch {
 
 impl Call {
     /// Handles the relay's report of how long each side has been `quiet`.
-    pub fn watch_audio(
+    pub fn on_silence_report(
         &mut self,
         cx: &NodeContext<'_>,
         now: Now,
@@ -66,7 +66,7 @@ impl Call {
         self.core.takeover.is_in_partition = node != NodeConnectivity::Whole;
         if let Some(moving) = &mut self.takeover_progress {
             if quiet.iter().all(|quiet| quiet.is_some_and(|quiet| quiet < MAX_LIVE_AUDIO_PACKET_AGE)) {
-                moving.note_audio(now);
+                moving.note_two_way_audio(now);
             }
             // The billed time may have stopped before a restart of the media, and must run again with the audio.
             if !moving.is_restart_without_pause() {
@@ -80,15 +80,18 @@ impl Call {
         }
         let Some(call) = self.state.answered_call_mut() else { return };
         core.borrow_effect_buffer();
-        let is_remote =
-            |side| core.leg(side).is_some_and(|leg| !leg.has_hung_up && !leg.is_local() && !core.is_linked(side));
+        let is_remote = |side| {
+            core.leg(side).is_some_and(|leg| {
+                !leg.has_hung_up && !leg.is_internal_media_endpoint() && !core.is_linked_to_other_call(side)
+            })
+        };
         let watch = call.audio_watch_mut();
         // A party may be cut off before its first packet.
         let watched_for = now.mono.since(*watch.began.get_or_insert(now.mono));
         let unheard = if quiet == [None; 2] { None } else { Some(watched_for) };
         let has_both = SIDES.into_iter().all(|side| quiet[side.index()].is_some() || !is_remote(side));
         let quiet = SIDES.map(|side| if is_remote(side) { quiet[side.index()].or(unheard) } else { None });
-        let absent = watch.absence_of_parties(now.mono, quiet);
+        let absent = watch.silence_duration_per_side(now.mono, quiet);
         let longest = absent.into_iter().flatten().max();
         let was_interrupted = watch.is_interrupted;
         watch.is_interrupted =
@@ -126,8 +129,8 @@ impl Call {
         watch.is_superseded = watch.has_moved_party && !has_party;
         let has_changed = was_interrupted != is_interrupted;
         match (has_changed, is_interrupted) {
-            (true, true) => call.stop_billed_time(core, context),
-            (true, false) => call.write_rows(core, context, "", CdrOperation::Revise),
+            (true, true) => call.stop_billing_at_last_audio(core, context),
+            (true, false) => call.write_cdr_rows(core, context, "", CdrOperation::Revise),
             (false, _) => {}
         }
         // A node that takes the call over must stop at the same time.
@@ -138,7 +141,7 @@ impl Call {
     }
 
     /// Stops the billed time of a relayed call at the start of this node's stall, until its audio returns.
-    pub fn note_stall(&mut self, cx: &NodeContext<'_>, now: Now, began: Instant) {
+    pub fn pause_billing_after_node_stall(&mut self, cx: &NodeContext<'_>, now: Now, began: Instant) {
         let is_relayed = self.is_relayed();
         if let Some(watch) = self
             .state
@@ -150,21 +153,21 @@ impl Call {
             watch.last_present = time_before(now, now.mono.since(began));
             // The lease may have expired meanwhile.
             self.note_lost_lease();
-            self.stop_billing(cx, now);
+            self.stop_billing_at_last_audio(cx, now);
             self.core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
     }
 
     /// Takes the next revision of an open row ahead of the effects that wait, but never ahead of another CDR operation.
-    pub fn poll_row_revision(&mut self) -> Option<Effect> {
+    pub fn poll_cdr_revision(&mut self) -> Option<Effect> {
         let effects = &mut self.core.effects;
         let next = effects.iter().position(|effect| matches!(effect, Effect::Record(_)))?;
         if matches!(effects[next], Effect::Record(CdrOperation::Revise(_))) { effects.remove(next) } else { None }
     }
 
-    /// Whether the call needs further reports for [`Self::watch_audio`].
+    /// Whether the call needs further reports for [`Self::on_silence_report`].
     #[must_use]
-    pub fn watches_audio(&self) -> bool {
+    pub fn needs_silence_reports(&self) -> bool {
         self.takeover_progress.is_some() || self.state.answered_call().and_then(ConnectedCall::audio_watch).is_some()
     }
 
@@ -178,18 +181,18 @@ impl Call {
 
     /// Whether the parties have shown that another node has taken the call over for good.
     #[must_use]
-    pub fn is_superseded(&self) -> bool {
+    pub fn is_taken_over_by_other_node(&self) -> bool {
         let Some(watch) = self.state.answered_call().and_then(ConnectedCall::audio_watch) else { return false };
         watch.is_superseded || (watch.has_moved_party && !self.can_be_given_back())
     }
 
     /// Ends the open rows at the last audio, because this node may have lost the call.
-    pub fn stop_billing(&mut self, cx: &NodeContext<'_>, now: Now) {
+    pub fn stop_billing_at_last_audio(&mut self, cx: &NodeContext<'_>, now: Now) {
         if let Some(call) = self.state.answered_call()
             && self.takeover_progress.is_none()
             && !self.core.end.has_run_dry
         {
-            call.stop_billed_time(&mut self.core, &NodeContextWithTime::new(cx, now));
+            call.stop_billing_at_last_audio(&mut self.core, &NodeContextWithTime::new(cx, now));
         }
     }
 }

@@ -48,9 +48,9 @@ impl Call {
         let caller = if self.core.is_placed_by_api() { None } else { self.core.caller.as_ref() };
         let caller = caller.into_iter();
         let calls = caller.filter_map(|caller| of(&caller.source, BlfUserState::Calls));
-        let present = SIDES
-            .into_iter()
-            .filter(|side| self.core.leg(*side).is_some_and(|leg| !leg.has_hung_up && !leg.is_local()));
+        let present = SIDES.into_iter().filter(|side| {
+            self.core.leg(*side).is_some_and(|leg| !leg.has_hung_up && !leg.is_internal_media_endpoint())
+        });
         let talk = present.filter_map(|side| of(&self.core.party_on_side(side)?, BlfUserState::Talks));
         match &self.state {
             State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => BlfUsers::new(),

@@ -62,7 +62,7 @@ pub(crate) fn plan_bridge_leg(core: &CommonState) -> Option<PlannedAttempts> {
 
 /// Whether the other party has company in the bridge if the one on `side` leaves.
 fn can_replace_party_with_bridge(core: &CommonState, side: MediaSide) -> bool {
-    core.leg(side.other()).is_some_and(|other| !other.is_local() && !other.has_hung_up)
+    core.leg(side.other()).is_some_and(|other| !other.is_internal_media_endpoint() && !other.has_hung_up)
         && core.media.has_speaking_member()
 }
 
@@ -138,13 +138,13 @@ pub(crate) fn on_report(
             Box::new(ExternalQueryReply::Join(report.status as u16, report.reason)),
         ));
     }
-    let had_emergency = core.has_emergency_service();
+    let had_emergency = core.has_emergency_exemption();
     if core.media.note_member_report(from, &report, context.now.mono).is_none() && report.status == 0 {
         let refusal = admit_joining_call(core, context, call, from, &report).err()?;
         core.effects.push_back(build_dismissal(from, refusal, Vec::new()));
     }
     core.effects.extend(
-        (had_emergency != core.has_emergency_service()).then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)),
+        (had_emergency != core.has_emergency_exemption()).then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)),
     );
     None
 }
@@ -194,7 +194,7 @@ fn find_named_party(core: &CommonState, request: &BridgeReport) -> Result<MediaS
     let is_named = |Leg { dialog, has_hung_up, .. }: &Leg| {
         !has_hung_up && (dialog.call_id(), dialog.local_tag(), dialog.remote_tag()) == (call_id, to_tag, from_tag)
     };
-    if !core.media.is_agreed() {
+    if !core.media.has_sdp_from_both_sides() {
         return Err(NO_CALL_TO_JOIN);
     }
     let path = core.leg_pairs.first().ok_or(NO_CALL_TO_JOIN)?;
@@ -224,7 +224,7 @@ fn can_admit(core: &CommonState) -> bool {
 
 /// Whether no transfer or negotiation is under way, so that the relay can be configured from the stored SDP.
 fn is_stable(core: &CommonState) -> bool {
-    core.change.transfer.is_none() && core.media.open_offer().is_none() && !core.blocks_transfer()
+    core.change.transfer.is_none() && core.media.side_with_open_offer().is_none() && !core.blocks_transfer()
 }
 
 /// Follows the other calls of the bridge, and ends a call whose party is left alone. `call` is as in [`on_report`].
@@ -239,7 +239,7 @@ pub(crate) fn follow_members(
         core.media.adopt_recording_notice();
     }
     let is_stable = call.is_some() && is_stable(core);
-    let is_sos = core.has_own_emergency_service();
+    let is_sos = core.has_own_emergency_exemption();
     core.media.update_bridge_members(
         &mut core.effects,
         context.now.mono,

@@ -120,7 +120,7 @@ impl Call {
                 core.audio.get_or_insert_default().stats_at_transfer = Some(stats);
             }
             Input::MediaMissing => event = self.restart_media(context, None),
-            Input::MediaUnreadable(_) => event = self.on_undecryptable(),
+            Input::MediaUnreadable(_) => event = self.on_undecryptable_media(),
             Input::MediaSilent { quiet } => {
                 event = Some(StateMachineEvent::MediaSilent { since: time_before(context.now, quiet) })
             }
@@ -132,17 +132,17 @@ impl Call {
                 let has_changed = core.media.note_dtls_keys(side, stream, [ours, theirs]);
                 core.effects.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
             }
-            Input::MediaRenews { side, .. } => event = self.renew_keys(side, context.now),
+            Input::MediaRenews { side, .. } => event = self.schedule_dtls_rekey_reinvite(side, context.now),
             Input::MediaInsecure { reason, .. } => event = Some(StateMachineEvent::Hangup { reason }),
             Input::MediaProgress { side, stream, progress } => {
                 let has_changed = core.media.note_srtp_indices(side, stream, *progress);
                 core.effects.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
             }
             Input::MediaDigit { to, digit } => steps::on_digit(core, context, to, digit),
-            Input::PauseRecording(is_paused) => self.pause_recording(None, is_paused),
-            Input::PauseAccountRecording { account, is_paused } => self.pause_recording(Some(&account), is_paused),
+            Input::PauseRecording(is_paused) => self.set_recording_paused(None, is_paused),
+            Input::PauseAccountRecording { account, is_paused } => self.set_recording_paused(Some(&account), is_paused),
             Input::Place(request) => self.state = placing::place_call(core, context, *request),
-            Input::Action(action) => self.add_action(*action),
+            Input::Action(action) => self.queue_api_action(*action),
             Input::Bridge(report) => event = self.on_bridge_report(context, *report),
             Input::Visit(verdict) => steps::visit::on_verdict(core, context, *verdict),
             Input::FraudBlock => event = self.end_unless_emergency(CDR_REASON_FRAUD_CONTROL),
@@ -212,13 +212,13 @@ impl Call {
         }
     }
 
-    fn add_action(&mut self, action: proto::CallAction) {
-        if self.action_refusal().is_none() {
+    fn queue_api_action(&mut self, action: proto::CallAction) {
+        if self.api_action_refusal_reason().is_none() {
             steps::action::queue_action(&mut self.core, action);
         }
     }
 
-    fn pause_recording(&mut self, account: Option<&str>, is_paused: bool) {
+    fn set_recording_paused(&mut self, account: Option<&str>, is_paused: bool) {
         if self.state.connected_call().is_some() {
             self.core.media.pause_recording(&mut self.core.effects, account, is_paused);
         }
@@ -226,7 +226,7 @@ impl Call {
 
     /// Ends the call for a rule that it breaks, unless it has since been transferred to an emergency number.
     fn end_unless_emergency(&self, reason: &'static str) -> Option<StateMachineEvent> {
-        (!self.core.has_emergency_service()).then_some(StateMachineEvent::Hangup { reason })
+        (!self.core.has_emergency_exemption()).then_some(StateMachineEvent::Hangup { reason })
     }
 
     /// A busy call does nothing, because the relay repeats its report.
@@ -241,7 +241,7 @@ impl Call {
         })
     }
 
-    fn on_undecryptable(&self) -> Option<StateMachineEvent> {
+    fn on_undecryptable_media(&self) -> Option<StateMachineEvent> {
         // For an emergency call one-way audio is better than none.
         (!self.core.is_emergency()).then_some(StateMachineEvent::Hangup { reason: CDR_REASON_UNDECRYPTABLE_MEDIA })
     }
@@ -252,7 +252,7 @@ impl Call {
         self.core.borrow_effect_buffer();
         self.roll_back_interrupted_operations(&context);
         receive::run_transaction_timers(&mut self.core, &context);
-        let event = if self.renew_credit(&context) {
+        let event = if self.renew_credit_and_check_exhausted(&context) {
             StateMachineEvent::Hangup { reason: CDR_REASON_NO_CREDIT }
         } else {
             StateMachineEvent::Timer
@@ -262,44 +262,45 @@ impl Call {
 
     /// Reserves more credit when due, and returns whether credit is exhausted. In that case media is stopped and the
     /// CDR records the end time, so charging ends even if this node has no lease and cannot send BYE.
-    fn renew_credit(&mut self, context: &NodeContextWithTime<'_>) -> bool {
+    fn renew_credit_and_check_exhausted(&mut self, context: &NodeContextWithTime<'_>) -> bool {
         let core = &mut self.core;
         let state = &mut self.state;
         if core.end.has_run_dry {
             return false;
         }
         let Some(call) = state.answered_call_mut() else { return false };
-        if core.has_emergency_service() {
-            call.postpone_credit_limits(context.now.mono);
+        if core.has_emergency_exemption() {
+            call.postpone_duration_and_credit_limits(context.now.mono);
         }
-        core.end.has_run_dry = call.renew_credit(core, context);
+        core.end.has_run_dry = call.renew_credit_or_report_exhausted(core, context);
         if core.end.has_run_dry {
             let ending = EndCause::new(status::OK, q850::NORMAL_CLEARING, EndedBy::Switch, CDR_REASON_NO_CREDIT);
-            ClearingState::note_end(core, context, call, None, &ending);
-            core.resources.free_media(&mut core.effects);
+            ClearingState::store_provisional_cdr_end(core, context, call, None, &ending);
+            core.resources.release_relay_ports(&mut core.effects);
             SIDES.into_iter().for_each(|side| linked_silence::report_cut_off(core, context, side));
         }
         core.end.has_run_dry
     }
 
     /// Makes [`Self::take_over`] reject an unanswered call and cancel its INVITEs, instead of routing it again.
-    pub fn mark_overdue(&mut self) {
+    pub fn mark_too_late_to_reroute(&mut self) {
         self.interrupted_operations.iter_mut().for_each(|interrupted| interrupted.is_overdue = true);
     }
 
-    /// Notes for [`Self::take_over`] that the node has been looking for the [`Self::remote_parties`] since then.
-    pub fn mark_postponed(&mut self, since: Instant) {
+    /// Notes for [`Self::take_over`] that the node has been looking for the [`Self::parties_to_reach_on_takeover`]
+    /// since then.
+    pub fn mark_takeover_postponed(&mut self, since: Instant) {
         self.interrupted_operations.get_or_insert_default().postponed_since = Some(since);
     }
 
     /// Whether `message` is a 487 to an INVITE of this unanswered call that it has not cancelled. Another node does
     /// that when it takes the call over.
     #[must_use]
-    pub fn is_cancelled_elsewhere(&self, message: &sip::Message) -> bool {
+    pub fn is_cancelled_by_other_node(&self, message: &sip::Message) -> bool {
         let is_its =
             |client: &ClientTransaction| client.request.as_ref().is_some_and(|it| it.call_id() == message.call_id());
         message.code() == Some(status::REQUEST_TERMINATED)
-            && !self.is_set_up()
+            && !self.is_answered_or_ended()
             && self.core.transactions.clients.iter().any(|client| {
                 client.purpose == RequestPurpose::Setup && client.awaits_final_response() && is_its(client)
             })
@@ -321,19 +322,19 @@ impl Call {
 
     /// Delays the session refreshes that are due, for a node that may originate no request. Call it before each
     /// [`Self::handle_timeout`], so that the call keeps forwarding requests and metering credit.
-    pub fn delay_refreshes(&mut self, now: Now) {
+    pub fn delay_session_refreshes(&mut self, now: Now) {
         crate::dialog::session_timers::delay_due_refreshes(&mut self.core, now.mono);
     }
 
     /// Takes the call over on this node. Call it once, right after [`Self::restore`] and before any input. The channels
-    /// in [`Self::trunks_with_channels`] must already be acquired here. `silent_for` is the time since the previous owner was last
-    /// known to relay the call's media.
+    /// in [`Self::trunks_with_channels`] must already be acquired here. `silent_for` is the time since the previous
+    /// owner was last known to relay the call's media.
     pub fn take_over(&mut self, cx: &NodeContext<'_>, now: Now, silent_for: Duration) {
         let context = NodeContextWithTime::new(cx, now);
         self.core.takeover.count += 1;
         self.core.skip_values_of_previous_owner(&context);
         siprec::take_over(&mut self.core, &context);
-        self.core.media.pause_playback(now.mono, silent_for);
+        self.core.media.pause_playback_after_takeover(now.mono, silent_for);
         let former = self.core.caller.as_ref().map(|caller| caller.flow);
         let had_this_address = former.is_some_and(|flow| {
             context.locals.pick_listener(flow.transport, flow.remote).is_some_and(|local| local.bound == flow.local)
@@ -344,8 +345,8 @@ impl Call {
         let state = std::mem::replace(&mut self.state, State::Over);
         self.state = if let State::Connected(mut call) = state {
             call.reserve_credit_on_this_node(now.mono);
-            if self.core.has_emergency_service() {
-                call.postpone_credit_limits(now.mono);
+            if self.core.has_emergency_exemption() {
+                call.postpone_duration_and_credit_limits(now.mono);
             }
             let heard = interrupted.as_ref().and_then(|interrupted| interrupted.last_known_up);
             let silent_for = heard.map_or(silent_for, |heard| now.mono.since(heard));
@@ -379,7 +380,7 @@ impl Call {
     /// Schedules a re-INVITE with this node's certificate fingerprint to the party on `side`, which wants to replace
     /// the DTLS keys that it negotiated with another node. Returns the event that triggers the re-INVITE, if one was
     /// scheduled.
-    fn renew_keys(&mut self, side: MediaSide, now: Now) -> Option<StateMachineEvent> {
+    fn schedule_dtls_rekey_reinvite(&mut self, side: MediaSide, now: Now) -> Option<StateMachineEvent> {
         let core = &mut self.core;
         // If another re-INVITE is pending, skip this one: the request will be repeated.
         let is_free = core.change.reinvite.is_none() && self.takeover_progress.is_none();
@@ -412,23 +413,24 @@ impl Call {
         );
     }
 
-    /// Like [`Self::adopt_audio`] after a process has `crashed`, whose kernel forwarded for `grace` more.
-    pub fn adopt_audio_after_crash(&mut self, now: Now, crashed: Instant, grace: Duration) {
+    /// Like [`Self::start_audio_gap_tracking_on_takeover`] after a process has `crashed`, whose kernel forwarded for
+    /// `grace` more.
+    pub fn start_audio_gap_tracking_after_crash(&mut self, now: Now, crashed: Instant, grace: Duration) {
         let was_carried = self.core.audio.as_ref().is_some_and(|log| log.survives_crash);
-        self.adopt_audio(now, Some(if was_carried { crashed + grace } else { crashed }));
+        self.start_audio_gap_tracking_on_takeover(now, Some(if was_carried { crashed + grace } else { crashed }));
     }
 
     /// Notes that this node's relay will carry the audio of a restored call. If the former node has stopped doing so,
-    /// the audio counts as interrupted from when it `failed` until the last [`Self::note_leg_moved`].
-    pub fn adopt_audio(&mut self, now: Now, failed: Option<Instant>) {
+    /// the audio counts as interrupted from when it `failed` until the last [`Self::extend_takeover_audio_gap`].
+    pub fn start_audio_gap_tracking_on_takeover(&mut self, now: Now, failed: Option<Instant>) {
         self.core.audio.iter_mut().for_each(|log| log.survives_crash = false);
         if self.state.answered_call().is_some() {
-            self.core.audio.get_or_insert_default().take_over(now.mono, failed);
+            self.core.audio.get_or_insert_default().note_takeover(now.mono, failed);
         }
     }
 
     /// Notes the time of a [`crate::effect::MetricEvent::Moved`].
-    pub fn note_leg_moved(&mut self, now: Now) {
+    pub fn extend_takeover_audio_gap(&mut self, now: Now) {
         self.core.audio.iter_mut().for_each(|log| log.extend_interruption(now.mono));
     }
 
@@ -446,7 +448,7 @@ impl Call {
         if !self.core.events.is_empty() {
             self.core.events.extend(next.take());
         }
-        self.note_unmoved_legs();
+        self.note_legs_awaiting_reinvite();
         while let Some(event) = next.take().or_else(|| self.next_event(context)) {
             checked_bye::on_event(&mut self.core, context, &event);
             if let StateMachineEvent::Request(request) = &event
@@ -454,7 +456,7 @@ impl Call {
             {
                 self.core.respond_with_status(context, request.server, status::OK);
                 next = self.restart_media(context, Some(request.side));
-                self.note_unmoved_legs();
+                self.note_legs_awaiting_reinvite();
                 continue;
             }
             if let (StateMachineEvent::Request(request), Some(call)) = (&event, self.state.answered_call_mut()) {
@@ -475,7 +477,7 @@ impl Call {
                 TakeoverProgress::resume_billed_time(&mut self.core, context, call);
             }
             self.core.takeover.is_tentative &= self.takeover_progress.is_some();
-            self.note_unmoved_legs();
+            self.note_legs_awaiting_reinvite();
         }
         // Clearing can complete without an event of its own, so poll the state once more.
         if let State::Clearing(_) = &self.state {
@@ -484,7 +486,7 @@ impl Call {
         }
     }
 
-    fn note_unmoved_legs(&mut self) {
+    fn note_legs_awaiting_reinvite(&mut self) {
         self.core.takeover.is_leg_unmoved =
             self.takeover_progress.as_ref().map_or([false; 2], |moving| moving.unmoved_legs());
     }
@@ -498,7 +500,7 @@ impl Call {
             && self.takeover_progress.is_none()
         {
             // The open rows become the CDRs if the call is lost with its node. A takeover revises them when it ends.
-            call.write_rows(core, context, "", CdrOperation::Revise);
+            call.write_cdr_rows(core, context, "", CdrOperation::Revise);
         }
         if core.events.is_empty() && self.state.answered_call().is_some() {
             siprec::update_sessions(core, context);
@@ -517,7 +519,7 @@ impl Call {
             return Some(StateMachineEvent::Timer);
         }
         if event.is_none() && is_ready {
-            core.check_ports(context);
+            core.start_relay_reachability_check(context);
         }
         if event.is_none()
             && is_ready
@@ -571,21 +573,21 @@ impl Call {
     /// Serialises the call. Returns no bytes if the call has no state to replicate yet, or is clearing.
     #[must_use]
     pub fn checkpoint(&self, now: Now) -> Vec<u8> {
-        self.snapshot(now).map_or_else(Vec::new, |checkpoint| checkpoint.encode())
+        self.build_unencoded_checkpoint(now).map_or_else(Vec::new, |checkpoint| checkpoint.encode())
     }
 
     /// The checkpoint before encoding; `None` where [`Self::checkpoint`] would be empty.
     #[must_use]
-    pub fn snapshot(&self, now: Now) -> Option<Checkpoint> {
+    pub fn build_unencoded_checkpoint(&self, now: Now) -> Option<Checkpoint> {
         checkpoint::build_checkpoint(&self.core, &self.state, self.takeover_progress.as_deref(), now)
     }
 
     /// Whether the call only remains to answer retransmissions: it holds no resources and no response is outstanding in
     /// either direction. The driver may then move it to cheaper storage.
     #[must_use]
-    pub fn is_lingering(&self) -> bool {
+    pub fn only_answers_retransmissions(&self) -> bool {
         matches!(&self.state, State::Clearing(clearing) if !clearing.has_outstanding_work(&self.core))
-            && self.core.resources.is_balanced()
+            && self.core.resources.is_all_released()
     }
 
     /// Whether the call was ended, by a party or by the switch.
@@ -596,21 +598,21 @@ impl Call {
 
     /// Whether [`Self::poll_effect`] has yet to return a CDR row that the call has already built.
     #[must_use]
-    pub fn has_unwritten_rows(&self) -> bool {
+    pub fn has_queued_cdr_rows(&self) -> bool {
         let is_queued = self.core.effects.iter().any(|effect| matches!(effect, Effect::Record(_)));
-        is_queued || matches!(&self.state, State::Clearing(clearing) if clearing.has_final_row())
+        is_queued || matches!(&self.state, State::Clearing(clearing) if clearing.has_unwritten_final_cdr_row())
     }
 
     /// Whether call setup is over, because the call was answered or has failed. All decisions that depend on the
     /// configuration tables have then been made.
     #[must_use]
-    pub const fn is_set_up(&self) -> bool {
+    pub const fn is_answered_or_ended(&self) -> bool {
         self.is_answered() || self.has_ended()
     }
 
     /// Whether [`Effect::Ended`] has been or is about to be polled.
     #[must_use]
-    pub const fn is_over(&self) -> bool {
+    pub const fn is_fully_terminated(&self) -> bool {
         matches!(self.state, State::Over)
     }
 }

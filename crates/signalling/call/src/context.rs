@@ -23,7 +23,7 @@ pub struct LocalListener {
 
 impl LocalListener {
     /// Whether a host name is advertised. A name is valid on both sides of a NAT and appears in the certificate.
-    fn is_named(&self) -> bool {
+    fn advertises_host_name(&self) -> bool {
         self.advertised.parse::<SocketAddr>().is_err()
     }
 }
@@ -46,13 +46,17 @@ impl LocalListeners {
     /// default route, and then the first.
     #[must_use]
     pub fn pick_listener(&self, transport: Transport, remote: SocketAddr) -> Option<&LocalListener> {
-        let is_local = self.is_local(remote.ip());
+        let is_local = self.is_in_local_network(remote.ip());
         let fits = |local: &&LocalListener| local.transport == transport && local.bound.is_ipv4() == remote.is_ipv4();
         let route_to = |address| self.routes.as_ref()?.to(address);
         let route = route_to(remote.ip());
         self.sip.iter().filter(fits).min_by_key(|local| {
             let shared = if route.is_some() && route_to(local.bound.ip()) == route { route } else { None };
-            (shared.is_none_or(|route| route.is_default), self.is_local(local.bound.ip()) != is_local, shared.is_none())
+            (
+                shared.is_none_or(|route| route.is_default),
+                self.is_in_local_network(local.bound.ip()) != is_local,
+                shared.is_none(),
+            )
         })
     }
 
@@ -69,7 +73,7 @@ impl LocalListeners {
 
     /// The address by which to choose the media address for a party whose SIP comes from `heard`, and whose SDP has
     /// `declared`. A private address without a specific route is taken to be behind NAT.
-    pub(crate) fn media_peer(&self, heard: IpAddr, declared: IpAddr) -> IpAddr {
+    pub(crate) fn peer_ip_for_media_routing(&self, heard: IpAddr, declared: IpAddr) -> IpAddr {
         let Some(routes) = &self.routes else { return declared };
         let heard = heard.to_canonical();
         let may_be_hidden = [heard, declared].map(AddressScope::of) == [AddressScope::Private; 2]
@@ -78,7 +82,7 @@ impl LocalListeners {
     }
 
     /// A flow from this node to `remote`, without a connection, that takes the place of `former`.
-    pub(crate) fn replace_flow(&self, former: &Flow, remote: SocketAddr) -> Flow {
+    pub(crate) fn build_replacement_flow(&self, former: &Flow, remote: SocketAddr) -> Flow {
         Flow::new(
             former.transport,
             self.pick_listener(former.transport, remote).map_or(former.local, |it| it.bound),
@@ -89,13 +93,13 @@ impl LocalListeners {
     /// Returns our `host:port` as advertised in Via and Contact to the remote end of `flow`.
     #[must_use]
     pub fn advertised_address(&self, flow: &Flow) -> Cow<'_, str> {
-        let is_itself = self.is_local(flow.remote.ip()) && !flow.local.ip().is_unspecified();
+        let is_itself = self.is_in_local_network(flow.remote.ip()) && !flow.local.ip().is_unspecified();
         // The internal flow between calls has no listener, so any of our addresses serves as its name.
         let any = || if flow.is_between_calls() { self.sip.first() } else { None };
         match self
             .find_by_bound_address(flow.transport, flow.local)
             .or_else(any)
-            .filter(|local| !is_itself || local.is_named())
+            .filter(|local| !is_itself || local.advertises_host_name())
         {
             Some(local) => Cow::Borrowed(&*local.advertised),
             None => Cow::Owned(flow.local.to_string()),
@@ -126,7 +130,7 @@ impl LocalListeners {
         })
     }
 
-    fn is_local(&self, address: IpAddr) -> bool {
+    fn is_in_local_network(&self, address: IpAddr) -> bool {
         self.networks.iter().any(|network| network.holds(address))
     }
 
@@ -233,8 +237,8 @@ mod tests {
         for (peer, listener) in [("198.51.100.9:5060", 0), ("10.9.9.9:5060", 2), ("192.0.2.9:5060", 3)] {
             assert_eq!(advertised(&locals, peer).1, listeners[listener].0, "{peer}");
         }
-        assert_eq!(locals.media_peer(ip("10.1.7.7"), ip("192.168.1.2")), ip("10.1.7.7"));
-        assert_eq!(locals.media_peer(ip("10.9.9.9"), ip("10.1.7.7")), ip("10.1.7.7"));
+        assert_eq!(locals.peer_ip_for_media_routing(ip("10.1.7.7"), ip("192.168.1.2")), ip("10.1.7.7"));
+        assert_eq!(locals.peer_ip_for_media_routing(ip("10.9.9.9"), ip("10.1.7.7")), ip("10.1.7.7"));
     }
 
     #[test]

@@ -158,8 +158,8 @@ impl CommonState {
         self.takeover.staleness
     }
 
-    /// How many CSeq numbers to skip in a dialog that no checkpoint contains. This is [`Self::takeover_cseq_gap`] summed over all
-    /// takeovers, because each node that took the call over skipped ahead of its predecessor.
+    /// How many CSeq numbers to skip in a dialog that no checkpoint contains. This is [`Self::takeover_cseq_gap`]
+    /// summed over all takeovers, because each node that took the call over skipped ahead of its predecessor.
     pub(crate) const fn total_takeover_cseq_gap(&self) -> u32 {
         self.last_number.saturating_sub(TAKEOVER_TRANSACTION_NUMBER_GAP)
     }
@@ -288,10 +288,10 @@ impl CommonState {
         self.forget_invite();
         self.setup.route = None;
         self.deferred.waiting = Vec::new();
-        self.abandon_actions();
+        self.fail_unfinished_api_actions();
         crate::effect::SIDES.into_iter().for_each(|side| self.leave_queue_or_room(side, None));
         self.programs = None;
-        self.media.set_stream(&mut self.effects, None);
+        self.media.set_audio_stream_leg(&mut self.effects, None);
         crate::effect::SIDES
             .into_iter()
             .for_each(|side| self.media.send_mailbox_request(&mut self.effects, side, None));
@@ -305,7 +305,7 @@ impl CommonState {
         self.audio = None;
         if !std::mem::replace(&mut self.end.is_state_freed, true) {
             self.caller = None;
-            self.rules = self.rules.take().and_then(|state| state.of_ended_call());
+            self.rules = self.rules.take().and_then(|state| state.keep_only_leg_rules());
             self.leg_pairs = SmallVec::new();
             self.change.transferor = None;
             self.transactions.drop_non_invite_clients();
@@ -474,8 +474,8 @@ impl CommonState {
     }
 
     /// Whether the party on `side` is another call, as after an attended transfer.
-    pub(crate) fn is_linked(&self, side: MediaSide) -> bool {
-        self.leg(side).is_some_and(|leg| leg.flow.is_between_calls() && !leg.is_local())
+    pub(crate) fn is_linked_to_other_call(&self, side: MediaSide) -> bool {
+        self.leg(side).is_some_and(|leg| leg.flow.is_between_calls() && !leg.is_internal_media_endpoint())
     }
 
     /// The party on one side of an answered call.
@@ -486,7 +486,7 @@ impl CommonState {
     fn party_of_leg(&self, leg: &Leg) -> Option<TrunkOrUser> {
         self.party_that_sent_invite(leg)
             .cloned()
-            .or_else(|| self.resources.acquired_target(leg.attempt).map(TrunkOrUser::from_attempt_target))
+            .or_else(|| self.resources.egress_target_of_attempt(leg.attempt).map(TrunkOrUser::from_attempt_target))
     }
 
     /// Adds the `User-Agent` or `Server` header.

@@ -83,14 +83,15 @@ impl<'a> UndecidedCall<'a> {
     ///
     /// # Errors
     /// Fails if it names a destination or trunk that the lookup may not choose for this call.
-    pub fn accept_decision(&self, row: &Lookup, decision: &Decision) -> Result<AcceptedDecision, Failure> {
+    pub fn validate_lookup_decision(&self, row: &Lookup, decision: &Decision) -> Result<AcceptedDecision, Failure> {
         let mut accepted = AcceptedDecision::default();
         let to = decision.to.as_ref().filter(|to| **to != Destination::Number(self.called));
         if let Some(to) = to {
             self.check_destination(to).map_err(Failure::InvalidDecision)?;
             accepted.destinations.push(to.to_string());
         }
-        self.accept_trunks(row, to, &decision.trunks, &mut accepted).map_err(Failure::InvalidDecision)?;
+        self.validate_and_add_chosen_trunks(row, to, &decision.trunks, &mut accepted)
+            .map_err(Failure::InvalidDecision)?;
         // A blocked caller keeps its caller ID, so that routing rejects the call.
         if let Some(caller) = decision.caller
             && !self.is_caller_blocked()
@@ -130,7 +131,7 @@ impl<'a> UndecidedCall<'a> {
         }
     }
 
-    fn accept_trunks(
+    fn validate_and_add_chosen_trunks(
         &self,
         row: &Lookup,
         to: Option<&Destination>,

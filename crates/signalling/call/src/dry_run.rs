@@ -66,14 +66,14 @@ impl DryRun {
             let lacks_listener = |group: &&NodeGroup| !peer::is_reachable(&group.locals, trunk, gateway);
             let groups = Vec::from_iter(self.groups.iter().filter(lacks_listener));
             if !groups.is_empty() {
-                unreachable.push((gateway, self.name_nodes(&groups)));
+                unreachable.push((gateway, self.node_names_unless_all(&groups)));
             }
         }
         unreachable
     }
 
     /// `None` for all nodes.
-    fn name_nodes(&self, groups: &[&NodeGroup]) -> Option<String> {
+    fn node_names_unless_all(&self, groups: &[&NodeGroup]) -> Option<String> {
         let names = groups.iter().flat_map(|group| &group.names).map(String::as_str);
         (groups.len() < self.groups.len()).then(|| Vec::from_iter(names).join(", "))
     }
@@ -98,7 +98,7 @@ impl DryRun {
                 failed.push(group);
             }
         }
-        match (first_reason, self.name_nodes(&failed)) {
+        match (first_reason, self.node_names_unless_all(&failed)) {
             (None, _) => Ok(()),
             (Some(why), None) => Err(why),
             (Some(why), Some(nodes)) => Err(format!("on {nodes}, {why}")),

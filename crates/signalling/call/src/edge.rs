@@ -56,7 +56,7 @@ impl PartyToReachOnTakeover {
     fn of_leg(leg: &Leg, locals: &LocalListeners, registrant: Option<TrunkOrUser>, is_certified: bool) -> Self {
         let is_tied = leg.is_behind_nat || registrant.is_some() || !leg.accepts_connections(is_certified);
         let mut moved = Leg { flow: Flow { edge: 0, ..leg.flow }, ..leg.clone() };
-        moved.take_over(locals, 0, false);
+        moved.adapt_after_takeover(locals, 0, false);
         Self {
             is_tied,
             dialog: leg.dialog.clone(),
@@ -75,18 +75,23 @@ impl Call {
     /// The other calls of this call's conversation, through attended transfers or a bridge. Listeners are left out.
     #[must_use]
     pub fn linked_calls(&self) -> Vec<CallId> {
-        let legs = SIDES.into_iter().filter(|side| self.core.is_linked(*side)).filter_map(|side| self.core.leg(side));
+        let legs = SIDES
+            .into_iter()
+            .filter(|side| self.core.is_linked_to_other_call(*side))
+            .filter_map(|side| self.core.leg(side));
         let transferred =
             legs.filter(|leg| !leg.has_hung_up).filter_map(|leg| CallId::in_tag(leg.dialog.remote_tag().as_bytes()));
         transferred.chain(self.core.media.speaking_members()).collect()
     }
 
-    /// The number of legs of an answered call that lead to a peer or a service, rather than to its [`Self::linked_calls`].
+    /// The number of legs of an answered call that lead to a peer or a service, rather than to its
+    /// [`Self::linked_calls`].
     #[must_use]
     pub fn party_count(&self) -> u32 {
         let row = |side| self.state.answered_call()?.cdr_fields_of_leg(side);
-        let is_link =
-            |side| self.core.is_linked(side) || row(side).is_some_and(|row| *row.trunk == *Trunk::BRIDGE_NAME);
+        let is_link = |side| {
+            self.core.is_linked_to_other_call(side) || row(side).is_some_and(|row| *row.trunk == *Trunk::BRIDGE_NAME)
+        };
         SIDES.into_iter().map(|side| u32::from(!is_link(side))).sum()
     }
 
@@ -102,25 +107,25 @@ impl Call {
 
     /// The parties that this node should reach before it takes over a restored call.
     #[must_use]
-    pub fn remote_parties(&self, locals: &LocalListeners) -> Vec<PartyToReachOnTakeover> {
+    pub fn parties_to_reach_on_takeover(&self, locals: &LocalListeners) -> Vec<PartyToReachOnTakeover> {
         let core = &self.core;
         if !self.is_answered() {
-            return self.parties_in_setup(locals).unwrap_or_default();
+            return self.unanswered_call_parties_to_reach(locals).unwrap_or_default();
         }
         let party = |side| {
-            let leg = self.remote_leg(side).filter(|leg| !leg.is_local())?;
+            let leg = self.remote_leg(side).filter(|leg| !leg.is_internal_media_endpoint())?;
             let is_certified = core.has_certificate_name(side);
             let locals = locals.filter_for_trunk(core.trunk_on_side(side).map(|trunk| &**trunk));
             let party = PartyToReachOnTakeover::of_leg(leg, &locals, core.registered_party(0, side), is_certified);
             // Behind NAT, the connection may be another device's, whose response says nothing about the party.
-            let inbound = if leg.is_behind_nat { None } else { core.inbound_flow(side, &locals) };
+            let inbound = if leg.is_behind_nat { None } else { core.flow_over_any_inbound_tls(side, &locals) };
             Some(PartyToReachOnTakeover { direct_flow: party.direct_flow.or(inbound), ..party })
         };
         SIDES.into_iter().filter_map(party).collect()
     }
 
     /// The caller of a restored, unanswered call, and the callees that have responded or else all that were called.
-    fn parties_in_setup(&self, locals: &LocalListeners) -> Option<Vec<PartyToReachOnTakeover>> {
+    fn unanswered_call_parties_to_reach(&self, locals: &LocalListeners) -> Option<Vec<PartyToReachOnTakeover>> {
         let core = &self.core;
         let interrupted = self.interrupted_operations.as_ref()?;
         let mut legs = Vec::from_iter(
@@ -146,7 +151,7 @@ impl Call {
             }));
         }
         let callee = |leg: Leg| {
-            let target = core.resources.acquired_target(leg.attempt)?;
+            let target = core.resources.egress_target_of_attempt(leg.attempt)?;
             Some((leg, TrunkOrUser::from_attempt_target(target), !matches!(target, AttemptTarget::Trunk(_))))
         };
         let caller = core.caller.as_ref()?;
@@ -167,7 +172,11 @@ impl Call {
                 source.has_certificate_name(),
             )
         };
-        Some(all.filter(|(leg, ..)| !leg.flow.is_between_calls() && !leg.is_local()).map(party).collect())
+        Some(
+            all.filter(|(leg, ..)| !leg.flow.is_between_calls() && !leg.is_internal_media_endpoint())
+                .map(party)
+                .collect(),
+        )
     }
 
     /// Notes for [`Self::take_over`] where the callees of an unanswered call are reachable.
@@ -185,20 +194,24 @@ impl Call {
     }
 
     /// For a restored call whose caller had no dialog: the one that it has if the previous node went on with the call,
-    /// and one that it cannot have. The caller is then the first of the [`Self::remote_parties`].
+    /// and one that it cannot have. The caller is then the first of the [`Self::parties_to_reach_on_takeover`].
     #[must_use]
-    pub fn unexpected_caller_dialogs(&self) -> Option<[Dialog; 2]> {
+    pub fn possible_and_bogus_caller_dialogs(&self) -> Option<[Dialog; 2]> {
         let caller = self.core.caller.as_ref().filter(|it| !it.has_dialog && !it.flow.is_between_calls())?;
         Some([self.caller_dialog(&caller.tag)?, self.caller_dialog(NONEXISTENT_DIALOG_TAG)?])
     }
 
     /// Each remote party of a restored call, with its flow on the previous node and the one that a takeover would use.
     #[must_use]
-    pub fn party_flows(&self, locals: &LocalListeners) -> Vec<(MediaSide, Flow, Flow)> {
+    pub fn party_flows_before_and_after_takeover(&self, locals: &LocalListeners) -> Vec<(MediaSide, Flow, Flow)> {
         let flows = |side| {
             let leg = self.remote_leg(side)?;
             let mut moved = leg.clone();
-            moved.take_over(&locals.filter_for_trunk(self.core.trunk_on_side(side).map(|trunk| &**trunk)), 0, false);
+            moved.adapt_after_takeover(
+                &locals.filter_for_trunk(self.core.trunk_on_side(side).map(|trunk| &**trunk)),
+                0,
+                false,
+            );
             Some((side, leg.flow, moved.flow))
         };
         SIDES.into_iter().filter_map(flows).collect()
@@ -217,9 +230,9 @@ impl Call {
 
     /// When an answered call reaches its duration limit, on whichever node it runs. `None` with an emergency service.
     #[must_use]
-    pub fn duration_limit(&self) -> Option<Instant> {
+    pub fn duration_deadline(&self) -> Option<Instant> {
         let call = self.state.answered_call()?;
-        if self.has_emergency_service() { None } else { Some(call.until) }
+        if self.has_emergency_exemption() { None } else { Some(call.until) }
     }
 
     /// Prepares an answered call for moving off `node`: legs that need that node's sockets keep signalling through it,
@@ -262,7 +275,7 @@ impl Call {
         let clients =
             core.transactions.clients.iter().filter(|client| client.awaits_final_response()).map(|client| client.to);
         // The 2xx and the callee's ACK wait for the standby, so only the caller's ACK proves that both have been sent.
-        let is_in_setup = !self.is_set_up() || matches!(self.state, State::Answering(_));
+        let is_in_setup = !self.is_answered_or_ended() || matches!(self.state, State::Answering(_));
         let dependence = |flow: Flow| {
             // UDP requests are retransmitted until the node is back, but transactions on a connection are lost with it.
             let is_at_risk = self.takeover_progress.is_some() || (flow.transport.is_reliable() && is_in_setup);

@@ -460,7 +460,7 @@ pub enum GatewayOutcome {
 
 impl Effect {
     /// Whether this configures the relay for the party on `side`.
-    pub(crate) fn updates_side(&self, side: MediaSide) -> bool {
+    pub(crate) fn configures_relay_for_side(&self, side: MediaSide) -> bool {
         matches!(self, Self::UpdateMedia(update) if update.side == side)
     }
 }

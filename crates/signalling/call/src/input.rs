@@ -145,7 +145,7 @@ pub enum Input {
     Voicemail(Box<(crate::effect::voicemail::VoicemailRequest, crate::effect::voicemail::VoicemailReply)>),
     /// Begins a call for the API, instead of an INVITE.
     Place(Box<proto::PlaceCallRequest>),
-    /// Queues an action, unless [`crate::Call::action_refusal`] has a reason against it.
+    /// Queues an action, unless [`crate::Call::api_action_refusal_reason`] has a reason against it.
     Action(Box<proto::CallAction>),
     /// A fraud incident ends the call, unless an emergency service is a party to it.
     FraudBlock,

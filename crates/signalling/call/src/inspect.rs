@@ -44,7 +44,7 @@ impl Call {
     }
 
     /// Those of [`Self::channel_pools`] in which an attempt needs a channel before it is sent.
-    pub fn pools_for(&self, attempt: u32) -> impl Iterator<Item = &Name> {
+    pub fn channel_pools_for_attempt(&self, attempt: u32) -> impl Iterator<Item = &Name> {
         self.core.resources.pools.pool_names_for_attempt(attempt)
     }
 
@@ -100,7 +100,7 @@ impl Call {
 
     /// Why the call would ignore [`crate::Input::Action`].
     #[must_use]
-    pub fn action_refusal(&self) -> Option<&'static str> {
+    pub fn api_action_refusal_reason(&self) -> Option<&'static str> {
         if self.has_ended() { Some("call ended") } else { self.core.actions.as_ref()?.refusal_reason() }
     }
 
@@ -112,7 +112,7 @@ impl Call {
 
     /// Whether the relay only forwards the parties' packets, and so sends nothing once they have moved.
     #[must_use]
-    pub const fn is_plainly_relayed(&self) -> bool {
+    pub const fn is_relayed_without_media_services(&self) -> bool {
         self.is_relayed() && self.core.media.services.is_none()
     }
 
@@ -130,8 +130,8 @@ impl Call {
 
     /// Like [`Self::is_emergency`], but `false` for a test number.
     #[must_use]
-    pub fn has_emergency_service(&self) -> bool {
-        self.core.has_emergency_service()
+    pub fn has_emergency_exemption(&self) -> bool {
+        self.core.has_emergency_exemption()
     }
 
     /// Whether the call is established with no transaction or re-INVITE in progress, so that its checkpoint is
@@ -154,15 +154,15 @@ impl Call {
             && core.leg_pairs.iter().flat_map(|path| &path.legs).all(|leg| !leg.is_outdated)
             && core.change.transferor.is_none()
             && core.change.transfer.is_none()
-            && core.media.open_offer().is_none();
+            && core.media.side_with_open_offer().is_none();
         self.is_connected() && settled
     }
 
-    /// The Call-IDs of both legs, while the call [is quiet](Self::is_ready_to_move) in them. A cancelled INVITE does not count:
-    /// after a takeover, its response goes to the former node.
+    /// The Call-IDs of both legs, while the call [is quiet](Self::is_ready_to_move) in them. A cancelled INVITE does
+    /// not count: after a takeover, its response goes to the former node.
     #[must_use]
-    pub fn call_ids(&self) -> Option<[&str; 2]> {
-        if !self.has_stable_session() || self.core.transactions.has_unfinished_for_legs() {
+    pub fn call_ids_if_idle(&self) -> Option<[&str; 2]> {
+        if !self.has_stable_session() || self.core.transactions.has_unfinished_except_abandoned() {
             return None;
         }
         let path = self.core.leg_pairs.first()?;

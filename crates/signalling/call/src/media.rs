@@ -200,13 +200,13 @@ impl Media {
 
     /// Makes a new offer from the last SDP received from side `from`, and returns it rewritten for the other side.
     /// `None` if `from` has sent no SDP or the rewrite fails.
-    pub(crate) fn offer_again(&mut self, from: MediaSide) -> Option<Bytes> {
+    pub(crate) fn reoffer_last_received_sdp(&mut self, from: MediaSide) -> Option<Bytes> {
         let received = self.last_received_description(from)?;
         self.process_parsed_offer(from, Arc::new(received)).ok()
     }
 
     /// The side whose offer is waiting for an answer.
-    pub(crate) fn open_offer(&self) -> Option<MediaSide> {
+    pub(crate) fn side_with_open_offer(&self) -> Option<MediaSide> {
         self.offer.as_ref().filter(|offer| !offer.has_reliable_answer).map(|offer| offer.from)
     }
 
@@ -236,7 +236,7 @@ impl Media {
     pub(crate) fn process_offer(&mut self, from: MediaSide, body: &Bytes) -> Result<Bytes, SdpError> {
         let session = self.parse_and_cache_sdp(body.clone())?;
         self.clear_sdp_cache();
-        let aligned = self.align_offer(from, &session).map_or_else(|| Arc::clone(&session), Arc::new);
+        let aligned = self.reorder_dtls_offer_streams(from, &session).map_or_else(|| Arc::clone(&session), Arc::new);
         let effects = self.process_parsed_offer(from, aligned)?;
         if let (Some(offer), Some(security)) = (&mut self.offer, &mut self.security) {
             offer.is_received = true;
@@ -245,8 +245,8 @@ impl Media {
         Ok(effects)
     }
 
-    /// Processes an offer like [`Self::process_offer`], for SDP that is already parsed and whose `m=` lines match the call's
-    /// streams.
+    /// Processes an offer like [`Self::process_offer`], for SDP that is already parsed and whose `m=` lines match the
+    /// call's streams.
     pub(crate) fn process_parsed_offer(
         &mut self,
         from: MediaSide,
@@ -305,9 +305,9 @@ impl Media {
         body: &Bytes,
     ) -> Result<Bytes, SdpError> {
         let answer = self.read_answer(offerer.other(), offer, body)?;
-        self.check_keys(offerer.other(), &answer)?;
+        self.check_answer_keys(offerer.other(), &answer)?;
         let description = self.write_answer(offerer, offer, &answer)?;
-        self.update_media(effects, offerer, (offer, &answer));
+        self.configure_relay_and_engine(effects, offerer, (offer, &answer));
         self.set_received_sdp(offerer, offer, false);
         self.set_received_sdp(offerer.other(), &answer, true);
         self.offerer = offerer;
@@ -347,7 +347,7 @@ impl Media {
     }
 
     /// Whether SDP has been negotiated with both sides.
-    pub(crate) fn is_agreed(&self) -> bool {
+    pub(crate) fn has_sdp_from_both_sides(&self) -> bool {
         self.legs.iter().all(|leg| leg.remote.is_some())
     }
 
@@ -360,11 +360,11 @@ impl Media {
     ) -> Result<Bytes, SdpError> {
         let is_received = self.offer.as_ref().is_some_and(|open| open.from == to && open.is_received);
         let received = if is_received { self.security.as_ref().and_then(|it| it.received.clone()) } else { None };
-        self.write_answer_in_layout(to, offer, answer, received.as_deref())
+        self.write_answer_in_offered_stream_order(to, offer, answer, received.as_deref())
     }
 
     /// Like [`Self::write_answer`]. `received` is the offer as its sender wrote it, whose `m=` lines a DTLS leg gets.
-    fn write_answer_in_layout(
+    fn write_answer_in_offered_stream_order(
         &mut self,
         to: MediaSide,
         offer: &SessionDescription,
@@ -378,7 +378,7 @@ impl Media {
         }
         let recoded = self
             .per_leg_services()
-            .and_then(|services| services.recode_answer(to, offer, answer, &self.last_exchanged_sdp(to)));
+            .and_then(|services| services.rewrite_answer_formats(to, offer, answer, &self.last_exchanged_sdp(to)));
         let recoded = self.with_hold_music_direction(to.other(), recoded.as_ref().unwrap_or(answer)).or(recoded);
         let recoded = self.with_preconditions(to, recoded.as_ref().unwrap_or(answer), Some(offer)).or(recoded);
         self.write_sdp(to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
@@ -406,7 +406,10 @@ impl Media {
         repeats: bool,
     ) -> Result<Bytes, SdpError> {
         let histories = || [to, to.other()].map(|side| self.last_exchanged_sdp(side));
-        match self.per_leg_services().and_then(|services| services.recode_offer(to, session, codecs, &histories())) {
+        match self
+            .per_leg_services()
+            .and_then(|services| services.rewrite_offer_formats(to, session, codecs, &histories()))
+        {
             Some(recoded) => {
                 self.write_offer_with_codecs(to, &recoded, &recoding::allow_recoded_formats(codecs, &recoded), repeats)
             }

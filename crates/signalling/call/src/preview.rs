@@ -95,7 +95,7 @@ impl PreviewCallerInvite<'_> {
         caller.is_emergency = self.is_emergency;
         if let Some(decision) = self.decision {
             caller.findings.get_or_insert_default().decision = Some(Box::new(decision.clone()));
-            caller.present_decided_number();
+            caller.apply_caller_id_from_lookup();
         }
         let mut attempt = CallAttempt::new(1, attempt.clone(), now, now.mono);
         attempt.flags.is_emergency = self.is_emergency;

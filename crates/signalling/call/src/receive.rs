@@ -145,7 +145,7 @@ fn repeated_answer(core: &mut CommonState, context: &NodeContextWithTime<'_>, id
         let attempt = if is_billed && client.purpose == RequestPurpose::Setup { Some(client.attempt) } else { None };
         let abandoned = if is_billed { client.abandoned.clone() } else { None };
         abandoned_invite::end_unwanted_fork(core, context, id, message);
-        abandoned.iter().for_each(|it| core.record_unusable_answer(context, &it.attempt, false));
+        abandoned.iter().for_each(|it| core.write_cdr_for_unusable_2xx(context, &it.attempt, false));
         core.events.extend(attempt.map(|attempt| StateMachineEvent::ForkAnswered { attempt }));
     }
 }
@@ -374,7 +374,7 @@ fn on_request_lost(core: &mut CommonState, context: &NodeContextWithTime<'_>, cl
     let about = client.to_request_ref();
     core.advance_negotiations(NegotiationEvent::Finished { transaction: about.client });
     if about.purpose == RequestPurpose::Abandoned {
-        core.resources.release_egress(&mut core.effects, about.attempt);
+        core.resources.release_egress_channel(&mut core.effects, about.attempt);
     } else if about.purpose == RequestPurpose::Siprec {
         siprec::on_result(core, context, about.client, Err(loss));
     } else {

@@ -1,8 +1,8 @@
 //! SIPREC (RFC 7866): the call is the client of a recording session, a further dialog that sends each leg's audio to a
 //! recorder. It has one session per recorder.
 //!
-//! The call's states know nothing of it. After each input, [`update_sessions`] compares the session with the call (answered,
-//! paused, who the parties are) and sends whatever request brings it up to date.
+//! The call's states know nothing of it. After each input, [`update_sessions`] compares the session with the call
+//! (answered, paused, who the parties are) and sends whatever request brings it up to date.
 
 mod client;
 mod participants;
@@ -105,7 +105,7 @@ pub(crate) fn on_result(
     each_session(core, |session, core| match result {
         _ if session.awaited != SiprecWait::Response(client) => {}
         Ok(response) => session.on_response(core, context, client, response),
-        Err(loss) => session.on_lost(core, context, client, loss),
+        Err(loss) => session.on_no_response(core, context, client, loss),
     });
 }
 
@@ -153,7 +153,7 @@ impl SiprecSession {
         }
     }
 
-    fn request_from_relay(&self, core: &mut CommonState, request: SiprecRequest) {
+    fn send_relay_request(&self, core: &mut CommonState, request: SiprecRequest) {
         core.effects.push_back(Effect::Siprec(Box::new((self.trunk.name.clone(), request))));
     }
 
@@ -165,7 +165,7 @@ impl SiprecSession {
         let now = context.now.mono;
         self.retransmit_answer(core, now);
         if let (SiprecWait::Response(client), true) = (self.awaited, self.due <= now) {
-            self.on_lost(core, context, client, NoResponseCause::Timeout);
+            self.on_no_response(core, context, client, NoResponseCause::Timeout);
         }
         let has_new_party = self.participants.note_joined_parties(core, context.now.wall, self.trunk.is_trusted());
         let is_paused = core.media.is_recorder_paused(&self.trunk.name);
@@ -204,13 +204,13 @@ impl SiprecSession {
                 return Err(SiprecFailure::Unreachable);
             }
             let seed = core.rng.next_u64();
-            self.request_from_relay(core, SiprecRequest::Locate { trunk: self.trunk.clone(), seed });
+            self.send_relay_request(core, SiprecRequest::Locate { trunk: self.trunk.clone(), seed });
             self.awaited = SiprecWait::Hops;
             return Ok(());
         };
         if self.streams.is_none() {
             let streams = SiprecStreams::new(core, context, &self.trunk, transport).ok_or(SiprecFailure::Media)?;
-            self.request_from_relay(core, SiprecRequest::Open { peer: remote.ip(), keys: streams.keys.clone() });
+            self.send_relay_request(core, SiprecRequest::Open { peer: remote.ip(), keys: streams.keys.clone() });
             self.streams = Some(streams);
             self.awaited = SiprecWait::Ports;
             return Ok(());
@@ -232,7 +232,7 @@ impl SiprecSession {
     ) {
         let was_established = self.leg.is_some() || failure == SiprecFailure::Ended;
         self.hang_up(core, context);
-        self.request_from_relay(core, SiprecRequest::Report { failure: Some(failure) });
+        self.send_relay_request(core, SiprecRequest::Report { failure: Some(failure) });
         self.hops.pop_front();
         self.awaited = SiprecWait::Time;
         self.due = context.now.mono;
@@ -246,7 +246,7 @@ impl SiprecSession {
         if !was_established || self.failures > 1 {
             self.due = context.now.mono
                 + Backoff::new(Duration::from_secs(2), MAX_SIPREC_RETRY_DELAY).delay_after(self.failures);
-            if core.media.is_recorder_required(&self.trunk.name) && !core.has_emergency_service() {
+            if core.media.is_recorder_required(&self.trunk.name) && !core.has_emergency_exemption() {
                 core.events.push_back(StateMachineEvent::Hangup { reason: CDR_REASON_RECORDING_FAILED });
             }
         }
@@ -262,6 +262,6 @@ impl SiprecSession {
     fn apply_recorder_stream_targets(&self, core: &mut CommonState, accepted: &[Option<SiprecAcceptedStream>; 2]) {
         let Some(leg) = &self.leg else { return };
         let targets = accepted.map(|stream| stream.filter(|stream| stream.receives).map(|stream| stream.target));
-        self.request_from_relay(core, SiprecRequest::Aim { host: leg.flow.remote.ip().to_canonical(), targets });
+        self.send_relay_request(core, SiprecRequest::Aim { host: leg.flow.remote.ip().to_canonical(), targets });
     }
 }

@@ -1,8 +1,8 @@
 //! The steps from which menus, announcements, streams and transfers are composed, and their runner.
 //!
-//! Each side of an answered call is at no more than one [`IvrStep`]. [`current_step`] derives it from checkpointed state and
-//! the tables, so a node that takes over continues with the same step. [`run_steps`] executes it, and [`finish_step`] passes its
-//! [`IvrStepOutcome`] to the side's program, which moves to the next one.
+//! Each side of an answered call is at no more than one [`IvrStep`]. [`current_step`] derives it from checkpointed
+//! state and the tables, so a node that takes over continues with the same step. [`run_steps`] executes it, and
+//! [`finish_step`] passes its [`IvrStepOutcome`] to the side's program, which moves to the next one.
 
 pub(crate) mod action;
 mod menu;
@@ -210,7 +210,9 @@ pub(crate) fn run_steps(
             IvrStep::Mailbox(_) | IvrStep::Hold(_) | IvrStep::Mix => false,
             IvrStep::Record => {
                 call.into_iter().for_each(|call| call.stop_departed_recordings(core, context));
-                if core.media.update_recording(&mut core.effects, call.is_some()) && !core.has_emergency_service() {
+                if core.media.start_recording_if_due(&mut core.effects, call.is_some())
+                    && !core.has_emergency_exemption()
+                {
                     return Some(StateMachineEvent::Hangup { reason: CDR_REASON_RECORDING_FAILED });
                 }
                 false
@@ -227,7 +229,7 @@ pub(crate) fn run_steps(
         }
     }
     if !is_streaming {
-        core.media.set_stream(&mut core.effects, None);
+        core.media.set_audio_stream_leg(&mut core.effects, None);
     }
     if call.is_some() && core.change.transfer.is_none() {
         fill_silence(core, context);
@@ -244,7 +246,8 @@ fn fill_silence(core: &mut CommonState, context: &NodeContextWithTime<'_>) {
             matches!(&step, Some(IvrStep::Mailbox(request)) if voicemail::waiting_tone(request).is_some());
         let is_idle = side == MediaSide::A && core.is_placed_by_api() && matches!(step, None | Some(IvrStep::Wait(_)));
         // A prompt would replace the audio of a bridge.
-        let is_alone = !core.media.has_speaking_member() && core.leg(side.other()).is_some_and(|leg| !leg.is_local());
+        let is_alone = !core.media.has_speaking_member()
+            && core.leg(side.other()).is_some_and(|leg| !leg.is_internal_media_endpoint());
         if (is_idle || (is_recording && is_alone)) && is_alone != core.media.has_prompt(side) {
             core.media.set_prompt(&mut core.effects, side, is_alone.then(|| "say:pause".into()), is_alone);
         }
@@ -277,7 +280,7 @@ pub(crate) fn on_digit(core: &mut CommonState, context: &NodeContextWithTime<'_>
         (Some(IvrStep::Echo), _) => {
             core.effects.push_back(Effect::Engine(Box::new(MediaEngineRequest::Info { from: to, digit })))
         }
-        (_, Some(key)) if core.media.running_stream().is_some_and(|(side, _)| side == to) => {
+        (_, Some(key)) if core.media.leg_with_running_audio_stream().is_some_and(|(side, _)| side == to) => {
             core.effects.push_back(Effect::Stream(Box::new(AudioStreamRequest::Digit(key))));
         }
         _ if action::has_floor(core, to) => {}
@@ -289,7 +292,7 @@ pub(crate) fn on_digit(core: &mut CommonState, context: &NodeContextWithTime<'_>
 /// call over starts the same stream again. Returns `false` if that leg has none.
 fn keep_stream_running(core: &mut CommonState, call: &ConnectedCall, side: MediaSide, name: Name) -> bool {
     let Some(callee) = call.cdr_fields_of_leg(side) else { return false };
-    if core.media.set_stream(&mut core.effects, Some((side, callee.attempt))) {
+    if core.media.set_audio_stream_leg(&mut core.effects, Some((side, callee.attempt))) {
         let is_withheld =
             callee.caller_out.is_empty() || core.caller.as_ref().is_none_or(|caller| caller.requests_privacy);
         core.effects.push_back(Effect::Stream(Box::new(AudioStreamRequest::Start(AudioStreamStart {
@@ -311,7 +314,9 @@ pub(crate) fn on_stream_end(
     attempt: u32,
     end: AudioStreamEndReason,
 ) {
-    let Some((side, _)) = core.media.running_stream().filter(|(_, running)| *running == attempt) else { return };
+    let Some((side, _)) = core.media.leg_with_running_audio_stream().filter(|(_, running)| *running == attempt) else {
+        return;
+    };
     let outcome = match end {
         AudioStreamEndReason::Transfer(to) if action::queue_stream_transfer(core, side, &to) => return,
         AudioStreamEndReason::Finished | AudioStreamEndReason::Transfer(_) => IvrStepOutcome::Failed("stream ended"),

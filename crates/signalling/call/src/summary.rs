@@ -135,7 +135,7 @@ impl Call {
     /// The CDR row of the attempt that has just been sent, as far as it is known; `None` in any other state. Its
     /// `caller_out` is empty if the number is withheld from the callee.
     #[must_use]
-    pub fn row_of_sent_attempt(&self, cx: &NodeContext<'_>, now: Now) -> Option<CdrRow> {
+    pub fn cdr_row_of_sent_attempt(&self, cx: &NodeContext<'_>, now: Now) -> Option<CdrRow> {
         let (State::Calling(state), Some(caller)) = (&self.state, self.core.caller.as_deref()) else { return None };
         let attempt = state.dialler.outgoing_invite()?.attempt();
         let mut callee = CdrCalleeFields::from_attempt(attempt);

@@ -22,7 +22,7 @@ pub struct PeerTcpSupportCache(Mutex<BTreeMap<SocketAddr, LargeRequestTransport>
 
 impl PeerTcpSupportCache {
     /// Counts a large request, and returns whether it should start on TCP.
-    pub(crate) fn tries_tcp(&self, peer: SocketAddr) -> bool {
+    pub(crate) fn count_request_and_choose_tcp(&self, peer: SocketAddr) -> bool {
         let mut peers = self.lock();
         let Some(LargeRequestTransport::Udp { requests_left }) = peers.get_mut(&peer) else { return true };
         *requests_left = requests_left.checked_sub(1).unwrap_or(UDP_REQUESTS_BEFORE_TCP_RETRY);
@@ -65,8 +65,11 @@ mod tests {
     fn udp_peer_is_tried_over_tcp_after_every_thousand_requests() {
         let support = PeerTcpSupportCache::default();
         let peer = SocketAddr::from(([192, 0, 2, 1], 5060));
-        assert!(support.tries_tcp(peer));
+        assert!(support.count_request_and_choose_tcp(peer));
         support.note_accepted_transport(peer, false);
-        assert_eq!((0..2_500).filter(|_| support.tries_tcp(peer)).collect::<Vec<_>>(), [1_000, 2_001]);
+        assert_eq!(
+            (0..2_500).filter(|_| support.count_request_and_choose_tcp(peer)).collect::<Vec<_>>(),
+            [1_000, 2_001]
+        );
     }
 }

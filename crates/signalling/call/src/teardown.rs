@@ -50,7 +50,7 @@ struct CrashTeardownRecord {
 }
 
 impl Call {
-    /// Serialises what [`Self::tear_down`] needs; `None` if the call has not begun or has ended.
+    /// Serialises what [`Self::from_teardown_record`] needs; `None` if the call has not begun or has ended.
     #[must_use]
     pub fn serialise_teardown(&self, now: Now) -> Option<Vec<u8>> {
         let core = &self.core;
@@ -71,9 +71,9 @@ impl Call {
             legs: path.map(|path| SIDES.map(|side| LegSnapshot { timer: None, ..snapshot_leg(path.leg(side), now) })),
             targets: core
                 .resources
-                .acquired_targets()
+                .held_egress_channels()
                 .iter()
-                .map(|(number, to)| (*number, SourceOrDestination::from_attempt_target(to)))
+                .map(|channel| (channel.attempt, SourceOrDestination::from_attempt_target(&channel.target)))
                 .collect(),
             extension: Extension { ruled_legs: core.stored_leg_rules(), ..Extension::default() },
         };
@@ -82,12 +82,12 @@ impl Call {
 
     /// The open CDR row of an unanswered call. It has no end and no status, which marks it as provisional.
     #[must_use]
-    pub fn unanswered_row(&self, cx: &NodeContext<'_>, now: Now) -> Option<CdrRow> {
-        if self.is_set_up() {
+    pub fn provisional_unanswered_cdr_row(&self, cx: &NodeContext<'_>, now: Now) -> Option<CdrRow> {
+        if self.is_answered_or_ended() {
             return None;
         }
         let caller = self.core.caller.as_deref()?;
-        let row = self.row_of_sent_attempt(cx, now).unwrap_or_else(|| {
+        let row = self.cdr_row_of_sent_attempt(cx, now).unwrap_or_else(|| {
             let ending = EndCause::new(0, 0, EndedBy::Switch, "");
             charging::build_cdr_row(
                 &self.core,
@@ -108,7 +108,7 @@ impl Call {
     ///
     /// # Errors
     /// Fails if the bytes are not the output of [`Self::serialise_teardown`].
-    pub fn tear_down(
+    pub fn from_teardown_record(
         bytes: &[u8],
         may_have_ended: bool,
         cx: &NodeContext<'_>,
@@ -162,7 +162,7 @@ fn hang_up(core: &mut CommonState, context: &NodeContextWithTime<'_>, legs: [Leg
         let returns = core.registered_party(0, side).is_some_and(|party| !party.has_certificate_name());
         let leg = core.leg_pairs[0].leg_mut(side);
         let former = leg.flow;
-        leg.take_over(context.locals, 0, returns);
+        leg.adapt_after_takeover(context.locals, 0, returns);
         if !former.transport.is_reliable() {
             // A NAT admits only the listener that the party knows.
             leg.flow = former;

@@ -13,7 +13,7 @@ use sip::dialog::TAKEOVER_CSEQ_GAP;
 /// [`TAKEOVER_CSEQ_GAP`] after each 500.
 const TAKEOVER_SEQUENCE_ALLOWANCE: u32 = 10 * TAKEOVER_CSEQ_GAP;
 
-/// The result of a takeover that [may be given back](Call::mark_tentative).
+/// The result of a takeover that [may be given back](Call::mark_takeover_tentative).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TentativeOutcome {
     /// A re-INVITE is still open.
@@ -33,11 +33,11 @@ impl Call {
     }
 
     /// Makes [`Self::take_over`] give the call back instead of ending it if a party does not follow.
-    pub fn mark_tentative(&mut self) {
+    pub fn mark_takeover_tentative(&mut self) {
         self.core.takeover.is_tentative = self.can_be_given_back();
     }
 
-    /// How a takeover after [`Self::mark_tentative`] has turned out.
+    /// How a takeover after [`Self::mark_takeover_tentative`] has turned out.
     #[must_use]
     pub fn tentative_outcome(&self) -> TentativeOutcome {
         match self.takeover_progress.as_ref().and_then(|moving| moving.give_back.as_ref()) {
@@ -54,9 +54,9 @@ impl Call {
     }
 
     /// Continues a call that another node may have tried to take over, past the CSeq numbers and SDP versions that it
-    /// may have used. If the call `was_handed_over` or its audio has stopped, a party may still be at that node, so both
-    /// are re-invited.
-    pub fn resume_after_takeover(&mut self, cx: &NodeContext<'_>, now: Now, was_handed_over: bool) {
+    /// may have used. If the call `was_handed_over` or its audio has stopped, a party may still be at that node, so
+    /// both are re-invited.
+    pub fn resume_after_attempted_takeover(&mut self, cx: &NodeContext<'_>, now: Now, was_handed_over: bool) {
         let Some(answered) = self.answered_at() else { return };
         if self.has_ended() {
             return;

@@ -27,7 +27,7 @@ impl Call {
     /// When [`Self::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        if self.is_over() {
+        if self.is_fully_terminated() {
             return None;
         }
         let Self { core, state, takeover_progress, interrupted_operations: interrupted } = self;
@@ -78,7 +78,7 @@ impl Call {
             audio: _,
         } = core;
         earliest.add_deadline(transactions.poll_timeout());
-        earliest.add_deadline(takeover.checked_byes().iter().map(|bye| bye.until).min());
+        earliest.add_deadline(takeover.byes_awaiting_dialog_check().iter().map(|bye| bye.until).min());
         earliest.add_deadline(core.negotiation_timeout());
         earliest.add_deadline(reliability.as_ref().and_then(|responses| responses.poll_timeout()));
         earliest.add_deadline(media.playback_timeout());

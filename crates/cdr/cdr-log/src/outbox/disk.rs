@@ -22,7 +22,7 @@ impl Outbox {
         let pause = Duration::from_millis(due_ms.saturating_sub(self.steady_wall_time().0)).saturating_sub(lead);
         let is_synced = || {
             let state = self.lock_state();
-            state.log.first_unsynced_entry() >= state.log.next_entry()
+            state.log.first_unsynced_entry() >= state.log.next_entry_number()
         };
         let written = async {
             while is_synced() {
@@ -34,7 +34,7 @@ impl Outbox {
 
     /// The group sync. After a disk error, it retries once per second.
     pub(crate) fn run_group_sync(&self) -> Result<(), Error> {
-        let is_behind = self.lock_state().log.is_behind();
+        let is_behind = self.lock_state().log.has_no_writable_segment();
         let is_due = self.last_heartbeat_s.load(Ordering::Relaxed) != self.steady_wall_time().0 / 1_000;
         if is_due || !is_behind { self.sync_with_heartbeat() } else { Ok(()) }
     }
@@ -43,7 +43,7 @@ impl Outbox {
     /// last heartbeat.
     pub(crate) fn sync_with_heartbeat(&self) -> Result<(), Error> {
         let now = self.steady_wall_time();
-        let was_behind = self.lock_state().log.is_behind();
+        let was_behind = self.lock_state().log.has_no_writable_segment();
         if self.last_heartbeat_s.swap(now.0 / 1_000, Ordering::Relaxed) != now.0 / 1_000 {
             self.check_free_space();
             self.lock_state().write_heartbeat(now)?;
@@ -60,12 +60,12 @@ impl Outbox {
     /// A second concurrent sync would wait for the first while locking the file's last page, which the next change is
     /// written to.
     pub(crate) fn sync_written_entries(&self) -> Result<(), Error> {
-        let wanted = self.lock_state().log.next_entry();
+        let wanted = self.lock_state().log.next_entry_number();
         let _one_at_a_time = self.sync_lock.lock();
         self.writer.write_pending();
         let (file, next) = {
             let state = self.lock_state();
-            if state.log.first_unsynced_entry() >= wanted && !state.log.is_behind() {
+            if state.log.first_unsynced_entry() >= wanted && !state.log.has_no_writable_segment() {
                 return Ok(());
             }
             (state.log.active_file(), state.log.first_unwritten_entry())
@@ -100,7 +100,7 @@ impl Outbox {
     fn begin_segment(&self, keeps_room: bool) -> Result<(), Error> {
         let (number, space_bytes) = {
             let mut state = self.lock_state();
-            let (number, soon) = state.log.next_segment();
+            let (number, soon) = state.log.allocate_segment_number();
             (number, state.needed_free_bytes() + soon + EXTRA_PREALLOC_BYTES)
         };
         let space_bytes = if keeps_room { space_bytes } else { 0 };
@@ -121,7 +121,7 @@ impl Outbox {
     fn fill_and_activate_segment(&self, number: u64, file: &SegmentFile, space_bytes: u64) -> Result<u64, Error> {
         let _no_other_write = self.writer.pause_writes();
         let mut next = self.lock_state().log.first_unsynced_entry();
-        let wanted = self.lock_state().log.next_entry();
+        let wanted = self.lock_state().log.next_entry_number();
         let mut bytes = SEGMENT_HEADER.len();
         file.append_bytes(SEGMENT_HEADER).map_err(storage_error)?;
         while next < wanted {
@@ -138,7 +138,7 @@ impl Outbox {
 
     /// Checks that there is space for the final CDRs of all established calls.
     pub(crate) fn check_free_space(&self) {
-        let found = self.free_disk_space();
+        let found = self.reserve_disk_space();
         let had = self.has_room.swap(found.is_ok(), Ordering::Relaxed);
         match found {
             Err(error) if had => tracing::error!(
@@ -151,7 +151,7 @@ impl Outbox {
     }
 
     /// Preallocates space for mandatory writes, and checks that there is free space for CSV files.
-    fn free_disk_space(&self) -> Result<(), Error> {
+    fn reserve_disk_space(&self) -> Result<(), Error> {
         if self.segment_directory().free_bytes().map_err(storage_error)? < MIN_FREE_BYTES {
             return Err(storage_error("the disk is full"));
         }

@@ -35,7 +35,7 @@ impl Default for ExportProgress {
 impl ExportProgress {
     /// The timestamp for the next file name. It never goes backwards, even if the clock does, because a consumer
     /// reading files in order would miss a file with an earlier timestamp.
-    fn next_stamp(&mut self) -> &str {
+    fn next_file_timestamp(&mut self) -> &str {
         let now = csv_file::file_timestamp(&crate::csv_row::time_text(supervise::now().wall));
         if now > self.newest {
             self.newest = now;
@@ -50,7 +50,7 @@ impl Outbox {
         let mut files = self.export_progress.lock();
         files.newest = csv_file::remove_unfinished(&self.csv_directory()).map_err(storage_error)?;
         self.mark_completed_file_exported()?;
-        files.reader = ReaderCursor::starting_at(self.lock_state().first_unexported_file_row());
+        files.reader = ReaderCursor::starting_at(self.lock_state().first_unexported_row());
         Ok(())
     }
 
@@ -84,9 +84,9 @@ impl Outbox {
             tracing::warn!(%error, "cdr: failed to list the undecided CDRs in their file; the log still has them");
         }
         self.mark_completed_file_exported()?;
-        files.reader.skip_to(self.lock_state().first_unexported_file_row());
+        files.reader.skip_to(self.lock_state().first_unexported_row());
         // Leave rows that arrive during the export to the next one, or this one would never end.
-        let mut bound = self.first_invisible_row(waits)?;
+        let mut bound = self.sync_and_get_readable_row_limit(waits)?;
         let (confirmed, is_disowned) = {
             let state = self.lock_state();
             if waits {
@@ -101,7 +101,7 @@ impl Outbox {
         let mut written = 0;
         loop {
             let mut reader = files.reader.clone();
-            let Some(batch) = self.next_file(&mut reader, bound, &mut pace)? else { return Ok(written) };
+            let Some(batch) = self.read_rows_for_next_file(&mut reader, bound, &mut pace)? else { return Ok(written) };
             if written > 0 {
                 // Free segments after each file of a long export; the disk may need the space.
                 self.remove_obsolete_segments(&mut pace);
@@ -109,7 +109,7 @@ impl Outbox {
             let first = batch.first;
             let last = batch.last;
             let rows = batch.rows.len() as u64;
-            let name = if rows > 0 { Some(self.write_file(&mut files, &batch, &mut pace)?) } else { None };
+            let name = if rows > 0 { Some(self.write_csv_file(&mut files, &batch, &mut pace)?) } else { None };
             if last >= confirmed {
                 let lacking = (last + 1 - confirmed.max(first)).min(rows);
                 metrics::counter!("tandem_cdr_unreplicated_total").increment(lacking);
@@ -121,13 +121,13 @@ impl Outbox {
     }
 
     /// Returns the file's name.
-    fn write_file(
+    fn write_csv_file(
         &self,
         files: &mut ExportProgress,
         batch: &CsvFileRows,
         pace: &mut ExportThrottle,
     ) -> Result<String, Error> {
-        let name = csv_file::name(&self.options.node, files.next_stamp(), batch.first);
+        let name = csv_file::name(&self.options.node, files.next_file_timestamp(), batch.first);
         let mut intent = KeyValueBatch::default();
         intent.put(
             PENDING_CSV_FILE_KEY,
@@ -147,7 +147,7 @@ impl Outbox {
     }
 
     /// Reads the next file's rows below `bound`; `None` if there are none. Unreadable rows are quarantined.
-    fn next_file(
+    fn read_rows_for_next_file(
         &self,
         reader: &mut ReaderCursor,
         bound: u64,
@@ -236,13 +236,13 @@ impl ExportThrottle {
 #[cfg(test)]
 impl Outbox {
     /// Simulates an export that crashes just after renaming its file.
-    pub(crate) fn stop_after_naming(&self) -> Result<(), Error> {
+    pub(crate) fn simulate_crash_after_file_rename(&self) -> Result<(), Error> {
         let mut pace = ExportThrottle::unthrottled();
         let mut files = self.export_progress.lock();
         self.writer.write_pending();
         let mut reader = files.reader.clone();
-        let Some(batch) = self.next_file(&mut reader, u64::MAX, &mut pace)? else { return Ok(()) };
-        self.write_file(&mut files, &batch, &mut pace).map(drop)
+        let Some(batch) = self.read_rows_for_next_file(&mut reader, u64::MAX, &mut pace)? else { return Ok(()) };
+        self.write_csv_file(&mut files, &batch, &mut pace).map(drop)
     }
 
     /// Appends a row that no version can read.

@@ -126,9 +126,9 @@ impl OutboxState {
             .extend(Some(unread..place.min(self.log.next_row_number())).filter(|rows| !rows.is_empty()));
         self.posted_rows.first_unposted = self.posted_rows.first_unposted.max(place);
         if self.log.reader_cursor(LEDGER_READER_NAME) < place {
-            let before = self.first_row_needed_in_replica(self.first_unexported_file_row());
+            let before = self.first_row_needed_in_replica(self.first_unexported_row());
             self.store_reader_cursor(LEDGER_READER_NAME, place, KeyValueBatch::default())?;
-            self.release_replica_rows_since(before)?;
+            self.trim_replica_if_start_advanced(before)?;
         }
         self.posted_rows.others.retain(|others| others.end > place);
         Ok(())
@@ -172,10 +172,10 @@ impl OutboxState {
     /// Whether a posting of the rows below `until` completes the charges of this node's earlier processes and of
     /// removed nodes. Their rows must all be below `until`, and must have been ready for
     /// `RESTART_CREDIT_RELEASE_DELAY`.
-    pub(crate) fn completes_earlier_charges(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
+    pub(crate) fn check_earlier_charges_complete(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
         let is_clean = until >= self.posted_rows.first
             && self.posted_rows.others.last().is_none_or(|last| last.end <= until)
-            && others.iter().all(|node| self.recovery.has_asked(*node))
+            && others.iter().all(|node| self.recovery.has_asked_node_for_replica(*node))
             && self
                 .orphans
                 .values()
@@ -231,7 +231,7 @@ impl Outbox {
     ) -> Result<ChargeTotals, Error> {
         self.lock_state().note_posted(place)?;
         self.renumber_rows_skipped_by_ledger()?;
-        let bound = self.first_invisible_row(true)?;
+        let bound = self.sync_and_get_readable_row_limit(true)?;
         let (own, first) = {
             let state = self.lock_state();
             let first = place.max(state.log.reader_cursor(LEDGER_READER_NAME));
@@ -277,7 +277,7 @@ impl Outbox {
         let mut state = self.lock_state();
         // From now on these rows count as possibly posted, whatever the ledger responds.
         state.posted_rows.first_unposted = state.posted_rows.first_unposted.max(until);
-        let completes_earlier_charges = state.completes_earlier_charges(until, others, supervise::now().mono);
+        let completes_earlier_charges = state.check_earlier_charges_complete(until, others, supervise::now().mono);
         Ok(ChargeTotals {
             charges,
             usage: usage.into_vec(),

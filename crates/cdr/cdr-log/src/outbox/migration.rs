@@ -58,7 +58,7 @@ pub(crate) fn migrate_legacy_outbox(outbox: &Outbox, folder: &Path) -> Result<()
     }
     if is_there && !mark.is_some_and(|mark| mark.is_done) {
         let former = LegacyOutbox::open(folder)?;
-        former.finish_file(&outbox.csv_directory())?;
+        former.delete_rows_of_completed_file(&outbox.csv_directory())?;
         let mark = match mark {
             Some(mark) => mark,
             None => former.begin_migration(outbox)?,
@@ -176,7 +176,7 @@ impl LegacyOutbox {
 
     /// Deletes from the old store the rows of a CSV file that was already complete. This must happen before the
     /// migration, because a billing system may collect and remove the file meanwhile.
-    fn finish_file(&self, files: &Path) -> Result<(), Error> {
+    fn delete_rows_of_completed_file(&self, files: &Path) -> Result<(), Error> {
         let Some(intent) = self.get(b"f")? else { return Ok(()) };
         let (first, last, name): (u64, u64, String) = postcard::from_bytes(&intent).map_err(storage_error)?;
         let mut batch = WriteBatch::default();
@@ -197,7 +197,7 @@ impl LegacyOutbox {
             // Rows left open by a process of this release ended with that process, regardless of the earlier release's
             // last heartbeat.
             let mut state = outbox.lock_state();
-            state.find_orphans()?;
+            state.load_orphans_and_set_end_times()?;
             state.orphans.clear();
         }
         let next: u64 = self.get(b"n")?.map_or(Ok(0), |next| postcard::from_bytes(&next)).map_err(storage_error)?;
@@ -207,7 +207,7 @@ impl LegacyOutbox {
             last.transpose().map_err(storage_error)?.and_then(|(key, _)| row_number(&key)).map_or(0, |last| last + 1);
         let mark = {
             let state = outbox.lock_state();
-            let open = state.log.last_before(b"p").and_then(open_number).unwrap_or(0);
+            let open = state.log.last_key_before(b"p").and_then(open_number).unwrap_or(0);
             MigrationProgress { finished: state.log.next_row_number().max(next).max(last), open, is_done: false }
         };
         let mut batch = KeyValueBatch::default();

@@ -107,7 +107,7 @@ impl Outbox {
             let mut last = None;
             for (key, value) in state
                 .log
-                .entries_from(&from)
+                .table_entries_from(&from)
                 .take_while(|(key, _)| matches!(key.first(), Some(b't' | b'u')))
                 .take(ORPHAN_BATCH_ROWS)
             {
@@ -126,9 +126,9 @@ impl Outbox {
 
 impl OutboxState {
     /// Finds the rows that an earlier process left open, and returns their count.
-    pub(crate) fn find_orphans(&mut self) -> Result<usize, Error> {
+    pub(crate) fn load_orphans_and_set_end_times(&mut self) -> Result<usize, Error> {
         let ended = self.last_heartbeat()?;
-        let there = self.log.entries_from(b"o").take_while(|(key, _)| key.starts_with(b"o"));
+        let there = self.log.table_entries_from(b"o").take_while(|(key, _)| key.starts_with(b"o"));
         let keys: Vec<[u8; 9]> = there.filter_map(|(key, _)| key.try_into().ok()).collect();
         let mut found = 0;
         for page in keys.chunks(ORPHAN_BATCH_ROWS) {
@@ -150,20 +150,21 @@ impl OutboxState {
         Ok(found)
     }
 
-    /// The call's takeover count when this node last carried it; see [`crate::Handle::waiting_takeovers`].
-    pub(crate) fn waiting_takeovers(&self, call: CallId) -> Option<u32> {
+    /// The call's takeover count when this node last carried it; see
+    /// [`crate::Handle::takeover_count_of_undecided_call`].
+    pub(crate) fn takeover_count_of_undecided_call(&self, call: CallId) -> Option<u32> {
         let open = self.orphans.get(&call)?.iter().filter_map(|orphan| row_of(self.log.get(&orphan.key)?).ok());
         open.map(|row| row.takeovers).max()
     }
 
-    /// See [`crate::Handle::waiting_duration_ms`].
-    pub(crate) fn waiting_duration_ms(&self, call: CallId) -> Option<u64> {
+    /// See [`crate::Handle::duration_ms_of_undecided_call`].
+    pub(crate) fn duration_ms_of_undecided_call(&self, call: CallId) -> Option<u64> {
         let open = self.orphans.get(&call)?.iter().filter_map(|orphan| row_of(self.log.get(&orphan.key)?).ok());
         open.filter(|row| row.is_final).map(|row| row.duration_ms).max()
     }
 
-    /// See [`crate::Handle::has_waiting_hangup`].
-    pub(crate) fn has_waiting_hangup(&self, call: CallId) -> bool {
+    /// See [`crate::Handle::has_undecided_hangup_row`].
+    pub(crate) fn has_undecided_hangup_row(&self, call: CallId) -> bool {
         let Some(orphans) = self.orphans.get(&call) else { return false };
         let mut rows = orphans.iter().filter_map(|orphan| row_of(self.log.get(&orphan.key)?).ok());
         rows.any(|row| row.is_final && !row.reason.is_empty() && row.ended_by != call_record::EndedBy::Switch)
@@ -202,7 +203,7 @@ impl OutboxState {
         self.delete_teardown(&mut batch, call);
         self.forget_open_rows(call).into_iter().for_each(|key| batch.delete(key));
         self.write_batch(batch)?;
-        self.note_passed_on(call)
+        self.note_cdrs_left_to_other_node(call)
     }
 
     /// A call's orphaned rows.
@@ -216,8 +217,8 @@ impl OutboxState {
     /// rows of it. Returns the count of the former.
     pub(crate) fn resolve_orphaned_rows(&mut self, call: CallId, is_ours: bool) -> Result<usize, Error> {
         let mut rows = self.orphaned_rows(call);
-        rows.retain(|found| Some(found.row.takeovers) == self.waiting_takeovers(call));
-        let is_new = is_ours && !self.has_published(call);
+        rows.retain(|found| Some(found.row.takeovers) == self.takeover_count_of_undecided_call(call));
+        let is_new = is_ours && !self.has_written_final_row(call);
         self.replace_orphans(call, if is_new { &rows } else { &[] }).map(|()| rows.len())
     }
 
@@ -231,17 +232,17 @@ impl OutboxState {
         }
         self.append_foreign_rows(batch, added)?;
         self.orphans.remove(&call);
-        if self.log.get(&published_key(call)).is_some() { Ok(()) } else { self.note_passed_on(call) }
+        if self.log.get(&published_key(call)).is_some() { Ok(()) } else { self.note_cdrs_left_to_other_node(call) }
     }
 
     /// Whether this node has written the final row of a call that it no longer carries, after a takeover or a merge.
-    pub(crate) fn has_published(&self, call: CallId) -> bool {
+    pub(crate) fn has_written_final_row(&self, call: CallId) -> bool {
         self.log.get(&published_key(call)).is_some() || self.has_taken_over(call) && !self.orphans.contains_key(&call)
     }
 
     /// Records that another node will finalise this call's CDR. This node must stop reporting that it once took the
     /// call over, or the call's current node would leave the CDR to this one.
-    fn note_passed_on(&mut self, call: CallId) -> Result<(), Error> {
+    fn note_cdrs_left_to_other_node(&mut self, call: CallId) -> Result<(), Error> {
         if self.taken_over_calls.has_call(call) {
             return Ok(());
         }
@@ -264,7 +265,7 @@ impl OutboxState {
     }
 
     /// Whether another node has only just taken the call from this one.
-    pub(crate) fn was_call_just_taken_over(&self, call: CallId, now: Wall) -> bool {
+    pub(crate) fn was_call_just_lost_to_takeover(&self, call: CallId, now: Wall) -> bool {
         self.log.get(&taken_key(call)).and_then(passed_on_until).is_some_and(|until| now < until)
     }
 }

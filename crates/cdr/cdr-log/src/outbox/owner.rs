@@ -107,7 +107,7 @@ impl OutboxOwnership {
     }
 
     /// Whether the wait for `node`, a node of a previous cluster, to join and export its own CDRs has ended.
-    pub(crate) fn is_over(&self, node: NodeId) -> bool {
+    pub(crate) fn has_rejoin_grace_expired(&self, node: NodeId) -> bool {
         let formers = self.now.iter().flat_map(|home| &home.formers);
         let since = formers.rev().find(|former| cluster_of(former.node) == cluster_of(node));
         let passed = supervise::now().wall.0.saturating_sub(since.map_or(0, |former| former.until));
@@ -157,7 +157,7 @@ impl OutboxState {
             if let Some(mark) = self.log.get(&copy_key(*node)) {
                 batch.put(copy_key(*number), mark);
             }
-            self.rows_of(*node, b"").for_each(|(key, value)| batch.put(copied_key(*number, key), value));
+            self.iter_replica_rows(*node, b"").for_each(|(key, value)| batch.put(copied_key(*number, key), value));
             batch.delete_range(copy_key(*node), copy_key(node + 1));
         }
         let home = OutboxOwner { cluster: cluster.to_owned(), node, incarnation, formers };
@@ -199,7 +199,7 @@ mod tests {
             homes.is_former_identity(FORMER_CLUSTER_NODE_BIT | 2)
                 && !homes.is_former_identity(FORMER_CLUSTER_NODE_BIT | 3)
                 && !homes.is_former_identity(2)
-                && homes.is_over(FORMER_CLUSTER_NODE_BIT | 5)
+                && homes.has_rejoin_grace_expired(FORMER_CLUSTER_NODE_BIT | 5)
         );
     }
 
@@ -220,8 +220,8 @@ mod tests {
         assert!(
             homes.is_former_identity(one)
                 && !homes.is_former_identity(other)
-                && homes.is_over(one)
-                && !homes.is_over(other)
+                && homes.has_rejoin_grace_expired(one)
+                && !homes.has_rejoin_grace_expired(other)
         );
     }
 }

@@ -1,9 +1,10 @@
 //! Readers of finished rows: the CSV export and any other consumer. Each has its own cursor, so one that is down blocks
 //! no other and catches up later.
 //!
-//! A reader takes the [visible](Outbox::first_invisible_row) rows, [reads](Outbox::read_finished_rows) them in order, stores them and [commits
-//! its cursor](OutboxState::store_reader_cursor), from which it resumes after a crash. Delivery is therefore at least once. A row's
-//! number and `id` never change, so either can be used to deduplicate.
+//! A reader takes the [visible](Outbox::sync_and_get_readable_row_limit) rows, [reads](Outbox::read_finished_rows) them
+//! in order, stores them and [commits its cursor](OutboxState::store_reader_cursor), from which it resumes after a
+//! crash. Delivery is therefore at least once. A row's number and `id` never change, so either can be used to
+//! deduplicate.
 
 use super::{Outbox, OutboxState};
 use crate::error::{Error, storage_error};
@@ -85,11 +86,12 @@ impl Outbox {
     /// Returns the row number below which finished CDR rows may be given to readers, because they can no longer be
     /// withdrawn. Those rows are synced to disk. If `waits` is set, they have also been replicated or have waited too
     /// long for that.
-    pub(crate) fn first_invisible_row(&self, waits: bool) -> Result<u64, Error> {
+    pub(crate) fn sync_and_get_readable_row_limit(&self, waits: bool) -> Result<u64, Error> {
         let (bound, synced) = {
             let state = self.lock_state();
-            let copied = if waits { state.backlog.first_unexportable_row(supervise::now().mono) } else { u64::MAX };
-            (copied.min(state.log.next_row_number()), state.log.synced_rows())
+            let copied =
+                if waits { state.backlog.first_row_awaiting_replication(supervise::now().mono) } else { u64::MAX };
+            (copied.min(state.log.next_row_number()), state.log.first_unsynced_row())
         };
         if synced < bound {
             self.sync_written_entries()?;
@@ -97,10 +99,11 @@ impl Outbox {
         Ok(bound)
     }
 
-    /// As [`Self::first_invisible_row`] with `waits`, for a frequent reader, which leaves all syncing to the group sync.
-    pub(crate) fn first_uncommitted_row(&self) -> u64 {
+    /// As [`Self::sync_and_get_readable_row_limit`] with `waits`, for a frequent reader, which leaves all syncing to
+    /// the group sync.
+    pub(crate) fn readable_row_limit(&self) -> u64 {
         let state = self.lock_state();
-        state.backlog.first_unexportable_row(supervise::now().mono).min(state.log.synced_rows())
+        state.backlog.first_row_awaiting_replication(supervise::now().mono).min(state.log.first_unsynced_row())
     }
 
     /// Reads a reader's unread finished rows below `bound`, until `take` declines one.

@@ -32,15 +32,15 @@ impl RecoveryProgress {
         Self { until: last_beat, asked: FxHashSet::default() }
     }
 
-    pub(crate) fn has_asked(&self, node: NodeId) -> bool {
+    pub(crate) fn has_asked_node_for_replica(&self, node: NodeId) -> bool {
         self.asked.contains(&node)
     }
 }
 
 impl Outbox {
     /// Whether `node` has been asked for its replica of the CDRs that this node wrote before it restarted.
-    pub(crate) fn has_asked(&self, node: NodeId) -> bool {
-        self.lock_state().recovery.has_asked(node)
+    pub(crate) fn has_asked_node_for_replica(&self, node: NodeId) -> bool {
+        self.lock_state().recovery.has_asked_node_for_replica(node)
     }
 
     /// Restores this node's CDRs from another node's replica, as they were at its last heartbeat (`alive`). A call that
@@ -82,7 +82,7 @@ impl OutboxState {
     }
 
     /// Whether `node`'s replica may have been taken over already; see [`Self::note_disk_outdated`].
-    pub(crate) fn is_outdated(&self, node: NodeId) -> bool {
+    pub(crate) fn may_replica_be_taken_over_already(&self, node: NodeId) -> bool {
         let nodes =
             self.log.get(OUTDATED_REPLICAS_KEY).and_then(|value| postcard::from_bytes::<Vec<NodeId>>(value).ok());
         nodes.is_some_and(|nodes| nodes.contains(&node))
@@ -90,7 +90,7 @@ impl OutboxState {
 
     /// A page of `node`'s replica starting at `from`, if the replica is complete, is from that node's incarnation
     /// (membership period) `incarnation` or later, and has a heartbeat after `after`.
-    pub(crate) fn replica_rows_of(
+    pub(crate) fn replica_page_for_restore(
         &self,
         node: NodeId,
         incarnation: u64,
@@ -103,7 +103,7 @@ impl OutboxState {
         let mut rows = Vec::new();
         let mut bytes = 0;
         let mut next = None;
-        for (there, value) in self.rows_of(node, from) {
+        for (there, value) in self.iter_replica_rows(node, from) {
             if bytes >= RECOVERY_PAGE_BYTES {
                 next = Some(there.to_vec());
                 break;

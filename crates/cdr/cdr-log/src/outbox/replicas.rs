@@ -64,7 +64,7 @@ impl ReplicaIndex {
         let mut next = 0;
         // Seek from mark to mark, skipping the rows between.
         while let Some((node, rest, value)) = log
-            .entries_from(&copy_key(next))
+            .table_entries_from(&copy_key(next))
             .next()
             .and_then(|(key, value)| parse(key).map(|(node, rest)| (node, rest, value)))
         {
@@ -88,7 +88,7 @@ impl ReplicaIndex {
     }
 
     /// Removed nodes whose rows this one has taken over.
-    pub(crate) fn taken_over(&self) -> Vec<NodeId> {
+    pub(crate) fn nodes_with_adopted_cdrs(&self) -> Vec<NodeId> {
         self.by_node.iter().filter(|(_, copy)| copy.is_taken).map(|(node, _)| *node).collect()
     }
 
@@ -110,12 +110,12 @@ impl ReplicaIndex {
     }
 
     /// The number of rows held for other nodes.
-    pub(crate) fn len(&self) -> u64 {
+    pub(crate) fn total_row_count(&self) -> u64 {
         self.by_node.values().filter(|copy| !copy.is_taken).map(|copy| copy.rows).sum()
     }
 
     /// Whether a removed node's replica may still hold rows of this call, because that node had taken it over.
-    pub(crate) fn is_undecided(&self, replicated: &Replicated, call: CallId) -> bool {
+    pub(crate) fn may_removed_node_replica_hold_call(&self, replicated: &Replicated, call: CallId) -> bool {
         // A replica that has not been scanned may contain any call.
         self.replicas_of_removed_nodes(replicated)
             .any(|(node, _)| self.undecided.get(node).is_none_or(|calls| calls.contains(&call)))
@@ -127,14 +127,14 @@ impl ReplicaIndex {
     }
 
     /// Stores the result of scanning a removed node's replica.
-    pub(crate) fn note_undecided(&mut self, node: NodeId, calls: FxHashSet<CallId>) {
+    pub(crate) fn store_replica_scan_result(&mut self, node: NodeId, calls: FxHashSet<CallId>) {
         self.undecided.insert(node, calls);
     }
 
     /// Whether a replication batch can be accepted: it changes only CDR rows, and there is room for all of its node's
     /// rows.
     fn accepts_batch(&self, node: NodeId, part: &ReplicationBatch) -> bool {
-        let is_of_rows = part.changes.iter().all(KeyValueOp::changes_replicated_rows);
+        let is_of_rows = part.changes.iter().all(KeyValueOp::changes_only_replicated_rows);
         let has_room = self.has_space_for(node, part.rows);
         if !is_of_rows {
             metrics::counter!("tandem_parcels_refused_total").increment(1);
@@ -198,7 +198,7 @@ impl Outbox {
                 return Ok(());
             }
             let behind = state
-                .rows_of(node, from)
+                .iter_replica_rows(node, from)
                 .take_while(|(key, _)| *key < to)
                 .nth(REPLICA_DELETE_BATCH_ROWS)
                 .map(|(key, _)| key.to_vec());
@@ -223,8 +223,8 @@ impl Outbox {
     }
 
     /// Records that a removed node's rows were adopted. Only the replica's position is kept.
-    pub(crate) fn note_taken_over(&self, node: NodeId, copy: ReplicaInfo) -> Result<(), Error> {
-        self.lock_state().note_taken_over(node, copy)?;
+    pub(crate) fn mark_replica_taken_over(&self, node: NodeId, copy: ReplicaInfo) -> Result<(), Error> {
+        self.lock_state().mark_replica_taken_over(node, copy)?;
         self.sync_written_entries()
     }
 }
@@ -247,7 +247,7 @@ impl OutboxState {
         batch.0.extend(part.changes.into_iter().map(|op| op.with_key_prefix(&copy_key(node))));
         batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(storage_error)?);
         if has_rows {
-            self.write_before_sync(batch)?;
+            self.write_batch_without_waking(batch)?;
         } else {
             self.write_batch(batch)?;
         }
@@ -270,7 +270,7 @@ impl OutboxState {
         Ok(())
     }
 
-    fn note_taken_over(&mut self, node: NodeId, copy: ReplicaInfo) -> Result<(), Error> {
+    fn mark_replica_taken_over(&mut self, node: NodeId, copy: ReplicaInfo) -> Result<(), Error> {
         let copy = ReplicaInfo { is_taken: true, rows: 0, ..copy };
         let mut batch = KeyValueBatch::default();
         batch.delete_range(copied_key(node, ROW_KEY_RANGE_START), copy_key(node + 1));
@@ -282,8 +282,8 @@ impl OutboxState {
     }
 
     /// Iterates over a replica's rows from `from`, under their original keys.
-    pub(crate) fn rows_of(&self, node: NodeId, from: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
-        let there = self.log.entries_from(&copied_key(node, from)).map_while(move |(key, value)| {
+    pub(crate) fn iter_replica_rows(&self, node: NodeId, from: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let there = self.log.table_entries_from(&copied_key(node, from)).map_while(move |(key, value)| {
             let (of, there) = parse(key)?;
             (of == node).then_some((there, value))
         });

@@ -53,7 +53,7 @@ impl Handle {
     pub fn delete_teardown(&self, call: CallId) -> Result<(), Error> {
         let mut state = self.outbox.lock_state();
         let mut batch = KeyValueBatch::default();
-        if !state.is_open(call) {
+        if !state.has_open_final_row(call) {
             state.delete_teardown(&mut batch, call);
         }
         state.write_batch(batch)
@@ -62,11 +62,11 @@ impl Handle {
 
 impl Outbox {
     /// Lists the teardowns of earlier processes, before this one adds any.
-    pub(super) fn find_teardowns(&self) {
+    pub(super) fn load_earlier_teardowns(&self) {
         let mut state = self.lock_state();
         let stored = state
             .log
-            .entries_from(&[CALL_TEARDOWN_KEY_PREFIX])
+            .table_entries_from(&[CALL_TEARDOWN_KEY_PREFIX])
             .take_while(|(key, _)| key.starts_with(&[CALL_TEARDOWN_KEY_PREFIX]));
         state.left_teardowns = stored.map(|(_, teardown)| teardown.to_vec()).collect();
     }

@@ -17,7 +17,7 @@ impl Outbox {
             open.extend(
                 self.lock_state()
                     .log
-                    .entries_from(b"o")
+                    .table_entries_from(b"o")
                     .take_while(|(key, _)| key.starts_with(b"o"))
                     .map(|(_, row)| row.to_vec()),
             );

@@ -3,6 +3,7 @@
 //! Meanwhile the replica keeps the file's rows and its description. The node that inherits the replica writes the same
 //! file again for the mirror, so the CDR feed has every row once, and its cursors stay valid.
 
+use super::MirroredFiles;
 use super::replicas::ReplicaInfo;
 use super::sinks::REPLICA_EXPORT_CURSOR_KEY;
 use super::{Outbox, OutboxState};
@@ -37,42 +38,45 @@ impl OutboxState {
         let mut batch = KeyValueBatch::default();
         let mirrored = if self.backlog.expects_replica() { self.mirrored.as_ref() } else { None };
         match mirrored.zip(csv_file::id(name)) {
-            Some(((series, newest), id)) if id > *newest => {
+            Some((MirroredFiles { series, newest_id }, id)) if id > *newest_id => {
                 let file = UnmirroredFileInfo { series: series.clone(), id, end: rows.end };
                 batch.put(file_key(rows.start), postcard::to_allocvec(&file).map_err(storage_error)?);
                 // Together, or else the heir could both rebuild and export the rows.
                 batch.put(REPLICA_EXPORT_CURSOR_KEY, rows.end.to_be_bytes());
             }
-            Some(_) | None => self.forget_files(u64::MAX, &mut batch),
+            Some(_) | None => self.forget_unmirrored_files_below(u64::MAX, &mut batch),
         }
         self.write_batch(batch)
     }
 
     /// Releases the rows of the files up to the one with the ID `newest`.
-    pub(crate) fn note_mirrored(&mut self, series: &str, newest: &str) -> Result<(), Error> {
-        self.mirrored = Some((series.to_owned(), newest.to_owned()));
-        let waiting =
-            self.log.entries_from(&file_key(0)).map_while(parse_file_info).find(|(_, file)| file.id.as_str() > newest);
-        let before = self.first_row_needed_in_replica(self.first_unexported_file_row());
+    pub(crate) fn note_csv_files_mirrored(&mut self, series: &str, newest: &str) -> Result<(), Error> {
+        self.mirrored = Some(MirroredFiles { series: series.to_owned(), newest_id: newest.to_owned() });
+        let waiting = self
+            .log
+            .table_entries_from(&file_key(0))
+            .map_while(parse_file_info)
+            .find(|(_, file)| file.id.as_str() > newest);
+        let before = self.first_row_needed_in_replica(self.first_unexported_row());
         let mut batch = KeyValueBatch::default();
-        self.forget_files(waiting.map_or(u64::MAX, |(first, _)| first), &mut batch);
+        self.forget_unmirrored_files_below(waiting.map_or(u64::MAX, |(first, _)| first), &mut batch);
         self.write_batch(batch)?;
-        self.release_replica_rows_since(before)
+        self.trim_replica_if_start_advanced(before)
     }
 
     /// Deletes the descriptions of the files that begin below a row.
-    pub(super) fn forget_files(&self, below: u64, batch: &mut KeyValueBatch) {
-        if self.log.first_unmirrored().is_some_and(|first| first < below) {
+    pub(super) fn forget_unmirrored_files_below(&self, below: u64, batch: &mut KeyValueBatch) {
+        if self.log.first_unmirrored_row().is_some_and(|first| first < below) {
             batch.delete_range(file_key(0), file_key(below));
         }
     }
 }
 
 impl Outbox {
-    /// Writes the unmirrored files of a removed node from its replica, into [`CsvMirrors::list_rebuilt_series`]. It must precede
-    /// the takeover of the rows.
-    pub(crate) fn rebuild_files(&self, node: NodeId, copy: &ReplicaInfo) -> Result<(), Error> {
-        let files = Vec::from_iter(self.lock_state().rows_of(node, &file_key(0)).map_while(parse_file_info));
+    /// Writes the unmirrored files of a removed node from its replica, into [`CsvMirrors::list_rebuilt_series`]. It
+    /// must precede the takeover of the rows.
+    pub(crate) fn rebuild_csv_files_from_replica(&self, node: NodeId, copy: &ReplicaInfo) -> Result<(), Error> {
+        let files = Vec::from_iter(self.lock_state().iter_replica_rows(node, &file_key(0)).map_while(parse_file_info));
         let mirrors = CsvMirrors::new(&self.options.data_dir);
         for (first, file) in files {
             // With only a part of its rows, the file would have other offsets.
@@ -99,7 +103,7 @@ impl Outbox {
             };
             let page = Vec::from_iter(
                 self.lock_state()
-                    .rows_of(node, &row_key(range.start))
+                    .iter_replica_rows(node, &row_key(range.start))
                     .map_while(within)
                     .take(UNMIRRORED_READ_PAGE_ROWS),
             );

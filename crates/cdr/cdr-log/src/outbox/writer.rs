@@ -115,7 +115,7 @@ impl SegmentWriter {
     pub(crate) fn write_pending(&self) {
         let _in_order = self.writing.lock();
         let mut state = self.state.lock();
-        let wanted = state.log.next_entry();
+        let wanted = state.log.next_entry_number();
         while state.log.first_unwritten_entry() < wanted
             && let Some(write) = state.log.pending_write()
         {
@@ -137,11 +137,11 @@ impl SegmentWriter {
         if state.writer.memory.is_some() || state.writer.is_slow || !state.log.has_pending_write() {
             return;
         }
-        let wanted = state.log.next_entry();
+        let wanted = state.log.next_entry_number();
         let deadline = Instant::now() + MAX_WRITE_WAIT;
         state.writer.is_awaited = true;
         state.writer.wake.notify_one();
-        while state.log.first_unwritten_entry() < wanted && !state.log.is_behind() {
+        while state.log.first_unwritten_entry() < wanted && !state.log.has_no_writable_segment() {
             if self.has_written.wait_until(&mut state, deadline).timed_out() {
                 state.writer.is_slow |= state.log.first_unwritten_entry() < wanted;
                 return;

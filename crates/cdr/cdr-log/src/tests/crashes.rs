@@ -1,4 +1,5 @@
-//! Whatever happens to the disk, the process and the machine, in any order: one final row for each call that was stored, and never two.
+//! Whatever happens to the disk, the process and the machine, in any order: one final row for each call that was
+//! stored, and never two.
 
 use super::super::op::KeyValueBatch;
 use super::super::outbox::reader::ReaderCursor;
@@ -125,7 +126,7 @@ impl World {
             TestAction::Kill => {
                 let is_whole = {
                     let state = self.outbox.lock_state();
-                    !state.log.is_behind() && !state.log.has_pending_write()
+                    !state.log.has_no_writable_segment() && !state.log.has_pending_write()
                 };
                 self.restart(is_whole);
             }
@@ -150,7 +151,7 @@ impl World {
 
     /// A consumer that stores rows elsewhere ends up with the last version of each.
     fn read(&mut self, rows: usize) {
-        let Ok(bound) = self.outbox.first_invisible_row(true) else { return };
+        let Ok(bound) = self.outbox.sync_and_get_readable_row_limit(true) else { return };
         let mut count = 0;
         let read = &mut self.read;
         let done = self.outbox.read_finished_rows(&mut self.reader, bound, |logged| {

@@ -9,7 +9,7 @@ fn a_crash_after_naming_the_file_writes_no_row_twice() {
     for call in 0..5 {
         outbox.put_closed_row(&row(call, 1)).expect("kept");
     }
-    outbox.stop_after_naming().expect("writes");
+    outbox.simulate_crash_after_file_rename().expect("writes");
     outbox.put_closed_row(&row(5, 1)).expect("kept");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
@@ -24,7 +24,7 @@ fn renamed_file_is_not_written_again() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     (0..5).for_each(|call| outbox.put_closed_row(&row(call, 1)).expect("kept"));
-    outbox.stop_after_naming().expect("writes");
+    outbox.simulate_crash_after_file_rename().expect("writes");
     outbox.put_closed_row(&row(5, 1)).expect("kept");
     assert_eq!(
         (outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), all(dir.path()).len()),
@@ -37,7 +37,7 @@ fn a_crash_before_naming_the_file_loses_no_row() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     outbox.put_closed_row(&row(1, 1)).expect("kept");
-    outbox.stop_after_naming().expect("writes");
+    outbox.simulate_crash_after_file_rename().expect("writes");
     let named = files(dir.path()).remove(0);
     let from = dir.path().join("cdr").join(&named);
     std::fs::rename(&from, from.with_extension("part")).expect("renames");

@@ -7,7 +7,8 @@ use crate::finished_row::FinishedRow;
 use rating::{Charge, ChargeRole, LegRating, Tariff};
 use std::sync::Arc;
 
-/// A call between two trunks that are named like their accounts. It sells for 0.06, and costs 0.002 if a carrier takes it.
+/// A call between two trunks that are named like their accounts. It sells for 0.06, and costs 0.002 if a carrier takes
+/// it.
 fn leg(call: u64, from: &str, to: &str, payer: &str) -> CdrRow {
     let row = priced(call);
     let rating = row.deal.as_deref().expect("prices");

@@ -64,7 +64,7 @@ fn change(model: &mut Model, op: &KeyValueOp) {
 
 /// The entries from a key on, except the outbox's internal ones.
 fn from(log: &Log, key: &[u8]) -> Model {
-    let there = log.entries_from(key).filter(|(key, _)| KEY_PREFIXES.contains(&key[0]));
+    let there = log.table_entries_from(key).filter(|(key, _)| KEY_PREFIXES.contains(&key[0]));
     there.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
@@ -208,7 +208,7 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
             for _ in 0..100 {
-                let mut reader = ReaderCursor::starting_at(outbox.lock_state().first_unexported_file_row());
+                let mut reader = ReaderCursor::starting_at(outbox.lock_state().first_unexported_row());
                 let mut rows = Vec::new();
                 let read = outbox.read_finished_rows(
                     &mut reader,
@@ -220,7 +220,7 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
                 );
                 read.expect("reads");
                 // Those that a file has may have gone meanwhile.
-                let needed: Vec<u64> = (outbox.lock_state().first_unexported_file_row()..ROWS).collect();
+                let needed: Vec<u64> = (outbox.lock_state().first_unexported_row()..ROWS).collect();
                 assert!(rows.ends_with(&needed) && rows.is_sorted(), "from {:?} on", needed.first());
             }
         });

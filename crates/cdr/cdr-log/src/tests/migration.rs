@@ -51,8 +51,11 @@ fn outbox_of_each_release_is_migrated_completely() {
         assert_eq!(left, ["log"], "{release}: what was taken over is gone");
         let (kept, homes) = {
             let state = outbox.lock_state();
-            let copies =
-                state.replicas.replicated_nodes().into_iter().map(|node| (node, state.rows_of(node, b"").count()));
+            let copies = state
+                .replicas
+                .replicated_nodes()
+                .into_iter()
+                .map(|node| (node, state.iter_replica_rows(node, b"").count()));
             (copies.collect::<Vec<_>>(), state.log.get(b"i").is_some())
         };
         assert!(matches!(kept[..], [(1 | 2, 4..)]), "{release}: the copy of the other node: {kept:?}");

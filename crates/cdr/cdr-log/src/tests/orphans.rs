@@ -15,7 +15,7 @@ fn a_final_row_closes_the_open_one() {
     );
     assert_eq!(all(dir.path()).len(), 1);
     assert_eq!(
-        (close_orphans(&outbox), outbox.lock_state().log.entries_from(b"o").count()),
+        (close_orphans(&outbox), outbox.lock_state().log.table_entries_from(b"o").count()),
         (0, 0),
         "the open row is gone with the finished one"
     );
@@ -63,7 +63,7 @@ fn only_a_deferred_row_shows_that_the_switch_hung_up_under_the_lease() {
     let [deferred, held] =
         [1, 2].map(|call| CdrRow { ended_by: EndedBy::Switch, reason: "operator".into(), ..row(call, 1) });
     outbox.defer_final_row(Box::new(deferred.clone())).expect("kept");
-    outbox.put_held(&held).expect("kept");
+    outbox.store_provisional_row(&held).expect("kept");
     let flags = [deferred.call, held.call].map(|call| {
         outbox.abandon_call(call);
         outbox.lock_state().orphaned_rows(call)[0].row.extension.is_ended_under_lease
@@ -79,8 +79,8 @@ fn rows_of_an_unanswered_call_wait_until_their_writer_is_known() {
     let failed =
         |call, attempt, is_final| CdrRow { is_final, answered: None, reason: "no answer".into(), ..row(call, attempt) };
     for call in 1..=3 {
-        outbox.put_held(&failed(call, 1, false)).expect("kept");
-        outbox.put_held(&failed(call, 2, true)).expect("kept");
+        outbox.store_provisional_row(&failed(call, 1, false)).expect("kept");
+        outbox.store_provisional_row(&failed(call, 2, true)).expect("kept");
     }
     // Closed just before the node noticed the cut.
     outbox.defer_final_row(Box::new(failed(4, 1, true))).expect("kept");
@@ -91,7 +91,7 @@ fn rows_of_an_unanswered_call_wait_until_their_writer_is_known() {
     outbox.put_closed_row(&failed(1, 1, false)).expect("kept");
     outbox.put_closed_row(&failed(1, 2, true)).expect("kept");
     outbox.abandon_call(row(2, 1).call);
-    assert_eq!(outbox.lock_state().waiting_takeovers(row(2, 1).call), Some(0));
+    assert_eq!(outbox.lock_state().takeover_count_of_undecided_call(row(2, 1).call), Some(0));
     for taken in [2, 4] {
         outbox.lock_state().resolve_orphaned_rows(row(taken, 1).call, false).expect("resolved");
     }
@@ -110,7 +110,7 @@ fn a_node_that_takes_its_own_call_back_and_dies_again_writes_one_row() {
     let dir = tempfile::tempdir().expect("a folder");
     for takeovers in 0..2 {
         let outbox = Outbox::open(options(dir.path())).expect("opens");
-        outbox.lock_state().find_orphans().expect("reads");
+        outbox.lock_state().load_orphans_and_set_end_times().expect("reads");
         outbox.put_open_row(&CdrRow { takeovers, ..row(1, 1) }).expect("kept");
         outbox.sync_with_heartbeat().expect("synced");
     }
@@ -155,7 +155,7 @@ fn a_node_claims_a_call_until_another_node_takes_it_over() {
     assert!([taken.call, own.call].iter().all(|call| outbox.lock_state().has_left_cdrs_to_other_node(*call)));
     let is_open = |seconds: u64| {
         let now = supervise::now().wall.0 + seconds * 1_000;
-        outbox.lock_state().was_call_just_taken_over(taken.call, Wall(now))
+        outbox.lock_state().was_call_just_lost_to_takeover(taken.call, Wall(now))
     };
     assert!(is_open(0) && !is_open(6), "a client that polls the nodes in turn must wait");
     outbox.put_open_row(&taken).expect("kept");
@@ -203,7 +203,7 @@ fn a_crash_at_any_moment_leaves_no_open_row_of_a_call_that_is_finished() {
         }
         match moment {
             "before the export" => {}
-            "after naming the file" => outbox.stop_after_naming().expect("stops"),
+            "after naming the file" => outbox.simulate_crash_after_file_rename().expect("stops"),
             _ => assert_eq!(outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), 4),
         }
         drop(outbox);
@@ -304,9 +304,9 @@ fn a_call_whose_end_was_not_reported_is_charged_to_its_end_after_a_restart() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for call in 1..=2 {
         outbox.put_open_row(&row(call, 1)).expect("kept");
-        outbox.put_ended_row(&CdrRow { reason: "bye".into(), ..row(call, 1) }).expect("kept");
+        outbox.store_provisional_end_time(&CdrRow { reason: "bye".into(), ..row(call, 1) }).expect("kept");
     }
-    outbox.put_ended_row(&CdrRow { reason: "bye".into(), ..row(3, 1) }).expect("it was never open here");
+    outbox.store_provisional_end_time(&CdrRow { reason: "bye".into(), ..row(3, 1) }).expect("it was never open here");
     // Of one it becomes known in time.
     outbox.put_closed_row(&CdrRow { reason: "bye".into(), ..row(1, 1) }).expect("kept");
     outbox.sync_with_heartbeat().expect("synced");
@@ -373,7 +373,7 @@ fn a_call_is_charged_until_its_own_process_died_however_often_the_node_restarts(
     outbox.put_open_row(&CdrRow { answered: Some(now), ended: now, duration_ms: 0, ..row(1, 1) }).expect("kept");
     for lived_for in [8_000, 600_000, 1_200_000] {
         open().lock_state().write_heartbeat(Wall(now.0 + lived_for)).expect("memory");
-        assert_eq!(open().lock_state().find_orphans().expect("reads"), 1);
+        assert_eq!(open().lock_state().load_orphans_and_set_end_times().expect("reads"), 1);
     }
     let outbox = open();
     assert_eq!(close_orphans(&outbox), 1);
@@ -502,6 +502,6 @@ fn hangup_is_still_known_after_its_row_has_become_an_observation() {
         let call = row.call;
         outbox.defer_final_row(Box::new(row)).expect("kept");
         outbox.abandon_call(call);
-        assert_eq!(outbox.lock_state().has_waiting_hangup(call), is_hangup);
+        assert_eq!(outbox.lock_state().has_undecided_hangup_row(call), is_hangup);
     }
 }

@@ -357,7 +357,7 @@ async fn credit_of_an_earlier_process_is_freed_once_its_successors_have_reported
         let mut state = outbox.lock_state();
         state.recovery.asked.insert(2);
         // All that it had left has been in the ledger for long.
-        state.completes_earlier_charges(u64::MAX, &[], primitives::clock::Instant::ORIGIN);
+        state.check_earlier_charges_complete(u64::MAX, &[], primitives::clock::Instant::ORIGIN);
     }
     let mut progress = PostingProgress::default();
     let lent = || node.books.lock().books().lent("acme");

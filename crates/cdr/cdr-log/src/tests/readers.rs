@@ -9,7 +9,7 @@ const OTHER_READER: &str = "other";
 
 /// The calls of the rows that this reader gets now, as it would store them elsewhere.
 fn read(outbox: &Outbox, reader: &mut ReaderCursor, limit: usize) -> Vec<u64> {
-    let bound = outbox.first_invisible_row(true).expect("there");
+    let bound = outbox.sync_and_get_readable_row_limit(true).expect("there");
     let mut calls = Vec::new();
     let read = outbox.read_finished_rows(reader, bound, |row| {
         let fits = calls.len() < limit;

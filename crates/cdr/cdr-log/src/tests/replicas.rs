@@ -35,7 +35,7 @@ impl<'a> Copying<'a> {
         let mut copying = Self { from, to, mark };
         let mut rest = Some(from.begin_replica());
         while let Some(rows) = rest.take() {
-            let (changes, next) = from.rows_from(rows).expect("reads");
+            let (changes, next) = from.read_replica_backfill_page(rows).expect("reads");
             copying.mark.is_whole = next.is_none();
             copying.send(changes);
             rest = next;
@@ -62,16 +62,16 @@ impl<'a> Copying<'a> {
 /// The replica of the node: the key and value of each row.
 fn kept(outbox: &Outbox) -> Vec<(Vec<u8>, Vec<u8>)> {
     let state = outbox.lock_state();
-    state.rows_of(NODE, b"").map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
+    state.iter_replica_rows(NODE, b"").map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
 /// The open and finished rows of an outbox.
 fn own(outbox: &Outbox) -> Vec<(Vec<u8>, Vec<u8>)> {
     let (mut rows, passed) = {
         let state = outbox.lock_state();
-        let open = state.log.entries_from(ROW_KEY_RANGE_START).take_while(|(key, _)| key.starts_with(b"o"));
+        let open = state.log.table_entries_from(ROW_KEY_RANGE_START).take_while(|(key, _)| key.starts_with(b"o"));
         let open: Vec<_> = open.map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
-        (open, state.first_unexported_file_row())
+        (open, state.first_unexported_row())
     };
     let finished = outbox.read_finished_rows(&mut ReaderCursor::starting_at(passed), u64::MAX, |row| {
         rows.push((row_key(row.number).to_vec(), row.bytes.clone()));
@@ -232,7 +232,7 @@ fn row_is_exported_only_after_replication_or_its_timeout() {
     ours.put_closed_row(&row(3, 1)).expect("kept");
     let now = supervise::now().mono;
     let bounds = [now, now + REPLICATION_TIMEOUT + Duration::from_secs(1)]
-        .map(|at| ours.lock_state().backlog.first_unexportable_row(at));
+        .map(|at| ours.lock_state().backlog.first_row_awaiting_replication(at));
     assert_eq!(bounds, [2, u64::MAX]);
     // The node was removed: what the copy has is written where that is, the rest here.
     ours.put_closed_row(&row(4, 1)).expect("kept");
@@ -247,13 +247,13 @@ fn row_is_exported_only_after_replication_or_its_timeout() {
 /// Takes over the rows. The process may die once the finished rows are taken.
 fn inherit(outbox: &Outbox, dies: bool) -> u64 {
     let copy = copy(outbox, NODE).expect("a copy");
-    let open = outbox.open_rows_of(NODE).expect("reads");
+    let open = outbox.index_removed_node_open_rows(NODE).expect("reads");
     let mut taken = 0;
     for kind in [b"r", b"o"].into_iter().take(if dies { 1 } else { 2 }) {
-        let (page, next) = outbox.lock_state().page_of(NODE, kind, kind).expect("reads");
+        let (page, next) = outbox.lock_state().read_removed_node_row_page(NODE, kind, kind).expect("reads");
         assert!(next.is_none(), "they fit in one page");
 
-        taken += outbox.lock_state().take_over(&copy, page, &open).expect("takes");
+        taken += outbox.lock_state().take_over_removed_node_rows(&copy, page, &open).expect("takes");
     }
     taken
 }
@@ -288,7 +288,7 @@ fn removed_nodes_rows_are_exported_once_under_its_name_unless_taken_over() {
     for call in [1, 2, 3, 5] {
         assert_eq!(theirs.lock_state().resolve_orphaned_rows(row(call, 1).call, call != 2).expect("resolved"), 1);
     }
-    theirs.note_taken_over(NODE, copy(&theirs, NODE).expect("a copy")).expect("noted");
+    theirs.mark_replica_taken_over(NODE, copy(&theirs, NODE).expect("a copy")).expect("noted");
     theirs.export_all(ExportThrottle::unthrottled()).expect("exports");
     let rows = all(dir.path());
     let mut rows: Vec<_> = rows.iter().map(|row| ["id", "final", "node", "site", "reason"].map(|c| &*row[c])).collect();
@@ -332,7 +332,7 @@ fn replicas_of_a_lost_cluster_are_exported_after_a_grace_period() {
     let of_old = left(&theirs);
     assert!(matches!(&of_old[..], [(_, copy)] if copy.origin == origin()), "{of_old:?}");
     let (former, copy_of_old) = &of_old[0];
-    assert!(!theirs.lock_state().ownership.is_over(*former), "it may still come");
+    assert!(!theirs.lock_state().ownership.has_rejoin_grace_expired(*former), "it may still come");
     // It does, and has its rows itself.
     ours.lock_state().record_owner("new", NODE, 1).expect("moved");
     let own = ours.lock_state().replica_version_of(*former);
@@ -356,9 +356,9 @@ fn replicas_of_a_lost_cluster_are_exported_after_a_grace_period() {
         let own = ours.lock_state().replica_version_of(*former);
         assert!(own.is_some_and(|own| own.takeover_rank() > copy.version.takeover_rank()), "{former:x}");
     }
-    let (page, _) = theirs.lock_state().page_of(*former, b"r", b"r").expect("reads");
-    let open = theirs.open_rows_of(*former).expect("reads");
-    let taken = theirs.lock_state().take_over(copy_of_old, page, &open).expect("takes");
+    let (page, _) = theirs.lock_state().read_removed_node_row_page(*former, b"r", b"r").expect("reads");
+    let open = theirs.index_removed_node_open_rows(*former).expect("reads");
+    let taken = theirs.lock_state().take_over_removed_node_rows(copy_of_old, page, &open).expect("takes");
     assert_eq!(taken, 1);
     theirs.export_all(ExportThrottle::unthrottled()).expect("exports");
     let written = all(dir.path());
@@ -403,12 +403,13 @@ fn node_with_an_outdated_disk_recovers_from_its_replica() {
     drop(ours);
 
     let ours = among_others(dirs[1].path(), &image);
-    let orphans = ours.lock_state().find_orphans().expect("reads");
+    let orphans = ours.lock_state().load_orphans_and_set_end_times().expect("reads");
     assert_eq!(orphans, 3);
     // A call of the present life has nothing to do with it.
     ours.put_open_row(&row(7, 1)).expect("kept");
-    let kept_of =
-        |incarnation, after| theirs.lock_state().replica_rows_of(NODE, incarnation, after, ROW_KEY_RANGE_START);
+    let kept_of = |incarnation, after| {
+        theirs.lock_state().replica_page_for_restore(NODE, incarnation, after, ROW_KEY_RANGE_START)
+    };
     assert_eq!(kept_of(2, 0), None, "of an earlier life than the disk is");
     assert_eq!(kept_of(1, T0 + 60_000), None, "the disk knows as much");
     let page = kept_of(1, T0).expect("it is later");
@@ -491,11 +492,11 @@ fn a_sink_backlog_stays_replicated_and_the_successor_delivers_it_without_exporti
         }
 
         let copy = copy(&theirs, NODE).expect("a replica");
-        let (page, _) = theirs.lock_state().page_of(NODE, b"r", b"r").expect("reads");
+        let (page, _) = theirs.lock_state().read_removed_node_row_page(NODE, b"r", b"r").expect("reads");
 
         theirs
             .lock_state()
-            .take_over(&copy, page, &crate::removed_nodes::RemovedNodeOpenRowKeys::default())
+            .take_over_removed_node_rows(&copy, page, &crate::removed_nodes::RemovedNodeOpenRowKeys::default())
             .expect("moved");
         while successors_feed.deliver_batch().expect("delivers") {}
         let ids = (20..=40).map(|call| format!("{}-1", row(call, 1).call));
@@ -542,11 +543,11 @@ fn successor_derives_events_from_exported_rows_that_were_not_committed() {
     copying.go_on();
 
     let copy = copy(&theirs, NODE).expect("a replica");
-    let (page, _) = theirs.lock_state().page_of(NODE, b"r", b"r").expect("reads");
+    let (page, _) = theirs.lock_state().read_removed_node_row_page(NODE, b"r", b"r").expect("reads");
 
     theirs
         .lock_state()
-        .take_over(&copy, page, &crate::removed_nodes::RemovedNodeOpenRowKeys::default())
+        .take_over_removed_node_rows(&copy, page, &crate::removed_nodes::RemovedNodeOpenRowKeys::default())
         .expect("moved");
     theirs.sync_with_heartbeat().expect("the group sync");
     let ids: Vec<_> = successor.read_rows(10).expect("reads").iter().map(|row| row.id().to_owned()).collect();
@@ -563,7 +564,7 @@ fn successor_rebuilds_exactly_the_files_that_had_no_mirror() {
         ours.options.node = origin().node.into();
         ours.options.site = origin().site.into();
         ours.lock_state().sink_backlog_limit = 1_000;
-        ours.lock_state().note_mirrored("lon-1~1", "").expect("written");
+        ours.lock_state().note_csv_files_mirrored("lon-1~1", "").expect("written");
         theirs.lock_state().backlog.note_no_holder(false);
         let mut copying = Copying::begin(&ours, &theirs, 1);
         for calls in [0..2, 2..600, 600..603] {
@@ -572,21 +573,21 @@ fn successor_rebuilds_exactly_the_files_that_had_no_mirror() {
             ours.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
         }
         let ids = mirror::list_file_ids(&ours.csv_directory()).expect("lists");
-        ours.lock_state().note_mirrored("lon-1~1", &ids[0]).expect("written");
+        ours.lock_state().note_csv_files_mirrored("lon-1~1", &ids[0]).expect("written");
         ours.remove_obsolete_segments(&mut ExportThrottle::unthrottled());
         copying.go_on();
         if is_new_replica {
             Copying::begin(&ours, &theirs, 2);
         }
-        theirs.rebuild_files(NODE, &copy(&theirs, NODE).expect("a replica")).expect("written");
+        theirs.rebuild_csv_files_from_replica(NODE, &copy(&theirs, NODE).expect("a replica")).expect("written");
         let (folder, series) = mirror::CsvMirrors::new(dirs[1].path()).list_rebuilt_series().expect("lists").remove(0);
         assert_eq!((&*series, &mirror::list_file_ids(&folder).expect("lists")[..]), ("lon-1~1", &ids[1..]));
         for (_, name) in ids[1..].iter().filter_map(|id| id.split_once('/')) {
             assert!(std::fs::read(folder.join(name)).ok() == std::fs::read(ours.csv_directory().join(name)).ok());
         }
-        let (page, _) = theirs.lock_state().page_of(NODE, b"r", b"r").expect("reads");
+        let (page, _) = theirs.lock_state().read_removed_node_row_page(NODE, b"r", b"r").expect("reads");
         assert!(page[0].found.row.extension.is_exported, "a collector must not get the rows again");
-        ours.lock_state().note_mirrored("lon-1~1", &ids[2]).expect("written");
+        ours.lock_state().note_csv_files_mirrored("lon-1~1", &ids[2]).expect("written");
         assert_eq!(ours.lock_state().replicated_row_count(), 0);
     }
 }
@@ -621,7 +622,7 @@ fn replica_from_an_outdated_disk_charges_nothing_if_its_node_was_already_removed
         start().lock_state().note_disk_outdated(|_| was_removed).expect("stored");
 
         let restarted = start();
-        let (finished, _) = restarted.lock_state().page_of(NODE, b"r", b"r").expect("reads");
+        let (finished, _) = restarted.lock_state().read_removed_node_row_page(NODE, b"r", b"r").expect("reads");
         assert_eq!(finished[0].found.is_booked, was_removed);
         assert_eq!(inherit(&restarted, false), 2);
         restarted.close_orphans().expect("closed");

@@ -34,7 +34,7 @@ impl LocalResponder {
         let Some(id) = parse(&request.call) else { return NodeReply::ControlCall(CallControlReply::default()) };
         self.parts
             .calls
-            .control_call(id, request.action)
+            .apply_action_and_list_actions(id, request.action)
             .await
             .map_or_else(|| NodeReply::refused(CALL_MOVING_REASON), NodeReply::ControlCall)
     }

@@ -122,7 +122,7 @@ impl Control {
         match changed? {
             ClusterChangeOutcome::Done { .. } => {
                 if asked.draining {
-                    self.parts.trunks.keep_drained(member.id);
+                    self.parts.trunks.notify_node_of_operator_drain(member.id);
                 }
                 Ok(())
             }

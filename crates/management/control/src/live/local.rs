@@ -148,7 +148,7 @@ impl LocalResponder {
             }
             NodeQuery::PauseRecording { call, paused, account } => {
                 let Some(id) = parse(&call) else { return NodeReply::PauseRecording { outcome: None } };
-                NodeReply::PauseRecording { outcome: self.parts.calls.pause_recording(id, paused, account).await }
+                NodeReply::PauseRecording { outcome: self.parts.calls.set_recording_paused(id, paused, account).await }
             }
             NodeQuery::ReplayRejected { sink, skip } => self.replay_rejected(&sink, skip).await,
             NodeQuery::Settings => NodeReply::Settings(self.policy.settings()),
@@ -213,7 +213,7 @@ impl LocalResponder {
         let millis = |left: Duration| u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
         // Count this node's own calls first, so that one that moves in between is counted twice rather than missed.
         let calls = parts.calls.active_call_count() as u64;
-        let dependent_calls = if draining { parts.calls.count_dependent_calls().await } else { None };
+        let dependent_calls = if draining { parts.calls.count_remote_calls_using_own_sockets().await } else { None };
         api::Node {
             name: self.name.clone(),
             site: self.site.clone(),
@@ -319,7 +319,7 @@ impl LocalResponder {
             };
             let collected = match series {
                 Some(_) => read::find_oldest_file(&folder)?.filter(|(_, first)| *first > 0).map(|(time, _)| time),
-                None => records.collected_before(),
+                None => records.csv_files_removed_before(),
             };
             Ok::<_, std::io::Error>((part, collected))
         };
@@ -448,7 +448,7 @@ impl LocalResponder {
             channels_used: standing.used,
             channels_leased: standing.leased,
             registered: standing.registered,
-            why: standing.unregistered.map(TrunkFault::of_registration),
+            why: standing.unregistered.map(TrunkFault::describe_as_registration_failure),
             ingress: traffic(&standing.traffic[0]),
             egress: traffic(&standing.traffic[1]),
             rejected,

@@ -39,7 +39,7 @@ pub(super) async fn ask_lookups(
                     explained.rejection = Some((code, "rejected by a lookup"));
                     break;
                 }
-                match call.accept_decision(row, &reply) {
+                match call.validate_lookup_decision(row, &reply) {
                     Ok(accepted) => {
                         add_step(format!("it decides: {}", decision::describe_decision(&accepted)));
                         explained.accepted = Some(accepted);

@@ -20,14 +20,18 @@ impl Calls {
     pub async fn place_call(self: &Arc<Self>, request: PlaceCallRequest) -> Option<CallControlReply> {
         self.check_accepts_new_call().ok().filter(|()| self.directory.len() < self.call_limit)?;
         let id = random::with_generator(|random| self.cluster.generate_call_id(random))?;
-        let call = self.directory.insert_existing_call::<NewCallError>(id, None, || self.spawn(id, None)).ok()??;
+        let call = self.directory.insert_call_if_absent::<NewCallError>(id, None, || self.spawn(id, None)).ok()??;
         self.send_api_request(id, &call, Input::Place(Box::new(request))).await
     }
 
     /// The actions of a call, after adding `action` and waiting for the standby node. The reply is empty if the call is
     /// not on this node, and `None` if it is but may be moving to another.
-    pub async fn control_call(&self, id: CallId, action: Option<CallAction>) -> Option<CallControlReply> {
-        let Some(entry) = self.directory.find_call(id).filter(|entry| !entry.slot().has_left()) else {
+    pub async fn apply_action_and_list_actions(
+        &self,
+        id: CallId,
+        action: Option<CallAction>,
+    ) -> Option<CallControlReply> {
+        let Some(entry) = self.directory.find_call(id).filter(|entry| !entry.slot().has_moved_to_other_node()) else {
             return (!self.takeover.may_take_over(id)).then(CallControlReply::default);
         };
         let is_change = action.is_some();
@@ -36,10 +40,10 @@ impl Calls {
         }
         let turn = entry.slot().lock_for_turn();
         let call = turn.call()?;
-        if entry.slot().is_in_doubt(self.cluster.incarnation()) {
+        if entry.slot().may_have_been_taken_over(self.cluster.incarnation()) {
             return None;
         }
-        let refusal = if is_change { call.action_refusal() } else { None };
+        let refusal = if is_change { call.api_action_refusal_reason() } else { None };
         Some(reply_of(call, refusal))
     }
 

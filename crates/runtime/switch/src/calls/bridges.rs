@@ -41,7 +41,7 @@ pub(crate) fn receive_message(calls: &Calls, body: &[u8]) -> Option<()> {
 fn send_audio(calls: &Calls, frame: BridgeAudioFrame) {
     let call_ids = frame.calls.map(CallId::of_bits);
     // A drained node goes on mixing for a moment, but the receiver can use only one stream.
-    if calls.directory.find_call(call_ids[0]).is_some_and(|call| !call.slot().has_left()) {
+    if calls.directory.find_call(call_ids[0]).is_some_and(|call| !call.slot().has_moved_to_other_node()) {
         deliver_to_call(calls, call_ids, BridgeMessage { audio: frame.ulaw.into(), ..BridgeMessage::default() });
     }
 }
@@ -49,7 +49,7 @@ fn send_audio(calls: &Calls, frame: BridgeAudioFrame) {
 /// Only queues the message, so the sending call may be locked.
 fn deliver_to_call(calls: &Calls, call_ids: [CallId; 2], message: BridgeMessage) {
     let [from, to] = call_ids;
-    let found = calls.directory.find_call(to).filter(|call| !call.slot().has_left());
+    let found = calls.directory.find_call(to).filter(|call| !call.slot().has_moved_to_other_node());
     if let Some(call) = found.as_ref().and_then(|call| call.actor()) {
         if let Some(report) = message.report {
             call.cast(CallMessage::Input(Box::new(Input::Bridge(Box::new((from, report))))));
@@ -71,7 +71,7 @@ fn forward_to_next_holder(calls: &Calls, [from, to]: [CallId; 2], mut message: B
     if message.tried.len() >= ForwardedSipMessage::MAX_HOPS {
         return None;
     }
-    let node = calls.cluster.next_node_for_call(to, &message.tried)?;
+    let node = calls.cluster.next_node_to_search_for_call(to, &message.tried)?;
     message.tried.push(calls.cluster.own_node_id());
     let body = BridgeMessage { from: from.to_string(), to: to.to_string(), ..message }.to_body();
     calls.cluster.mesh()?.cast(node, NodeMessage { kind: MessageKind::Bridge, body }).ok()

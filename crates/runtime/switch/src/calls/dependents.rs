@@ -105,7 +105,11 @@ pub(crate) fn answer_query(calls: &Arc<Calls>, node: NodeId, encoding: BodyEncod
         let waiting = calls.takeover.queued_count() as u64;
         let mut sum = SocketDependentCalls { calls: waiting, in_progress: waiting };
         for part in 0..calls.directory.partition_count() {
-            for (_, call) in calls.directory.list_partition(part).into_iter().filter(|(_, call)| !call.slot.has_left())
+            for (_, call) in calls
+                .directory
+                .list_partition(part)
+                .into_iter()
+                .filter(|(_, call)| !call.slot.has_moved_to_other_node())
             {
                 let dependence = call.slot.lock_for_turn().dependence_on(node);
                 sum.calls += u64::from(dependence.is_some());

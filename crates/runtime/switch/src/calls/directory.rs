@@ -20,12 +20,15 @@ const CALL_DIRECTORY_LOCK_STRIPES: usize = 64;
 /// Identifies an initial INVITE, its retransmissions and its CANCEL (RFC 3261 §17.2.3). A keyed hash, so that an
 /// attacker cannot force collisions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct InviteKey(u64, u64);
+pub struct InviteKey {
+    high: u64,
+    low: u64,
+}
 
 impl InviteKey {
     /// Returns 64 of the key's 128 bits.
     pub(crate) const fn low_64_bits(self) -> u64 {
-        self.1
+        self.low
     }
 }
 
@@ -74,7 +77,7 @@ impl CallDirectory {
 
     /// Computes the key that identifies an INVITE to `user` whichever proxies it came through. The user is included
     /// because a proxy that forks to two of our users sends otherwise identical INVITEs.
-    pub(crate) fn request_key(&self, peek: &UnparsedMessagePeek<'_>, user: &[u8]) -> InviteKey {
+    pub(crate) fn proxy_independent_invite_key(&self, peek: &UnparsedMessagePeek<'_>, user: &[u8]) -> InviteKey {
         self.hash_key_parts((user, peek.call_id(), peek.from_tag(), peek.cseq()))
     }
 
@@ -83,7 +86,7 @@ impl CallDirectory {
         let mut hasher = SipHasher13::new_with_keys(first, second);
         parts.hash(&mut hasher);
         let Hash128 { h1, h2 } = hasher.finish128();
-        InviteKey(h1, h2)
+        InviteKey { high: h1, low: h2 }
     }
 
     /// The call with this ID.
@@ -95,13 +98,13 @@ impl CallDirectory {
     /// The call created by the INVITE with this key.
     #[must_use]
     pub fn find_invite(&self, key: InviteKey) -> Option<(CallId, CallDirectoryEntry)> {
-        let id = *self.by_invite[stripe_of(key.0)].lock().get(&key)?;
+        let id = *self.by_invite[stripe_of(key.high)].lock().get(&key)?;
         Some((id, self.find_call(id)?))
     }
 
     /// The existing call for an initial INVITE, or a vacant entry for creating it.
     pub(crate) fn invite_entry(&self, key: InviteKey) -> InviteLookupResult<'_> {
-        let invites = self.by_invite[stripe_of(key.0)].lock();
+        let invites = self.by_invite[stripe_of(key.high)].lock();
         let found = invites.get(&key).and_then(|id| Some((*id, self.find_call(*id)?)));
         match found {
             Some((id, call)) => InviteLookupResult::Call(id, call),
@@ -127,7 +130,7 @@ impl CallDirectory {
         let keyed = [(&self.by_invite, call.slot().key), (&self.by_request, call.slot().request_key)];
         for (table, key) in keyed {
             let Some(key) = key else { continue };
-            let mut table = table[stripe_of(key.0)].lock();
+            let mut table = table[stripe_of(key.high)].lock();
             // Another call may have reused the key since this one ended.
             if table.get(&key) == Some(&id) {
                 table.remove(&key);
@@ -178,7 +181,7 @@ impl CallDirectory {
     /// # Errors
     ///
     /// The error from `spawn`.
-    pub(super) fn insert_existing_call<E>(
+    pub(super) fn insert_call_if_absent<E>(
         &self,
         id: CallId,
         key: Option<InviteKey>,
@@ -192,7 +195,7 @@ impl CallDirectory {
         stripe.insert(id, CallDirectoryEntry::Actor(call.clone()));
         drop(stripe);
         if let Some(key) = key {
-            self.by_invite[stripe_of(key.0)].lock().insert(key, id);
+            self.by_invite[stripe_of(key.high)].lock().insert(key, id);
         }
         self.live_count.fetch_add(1, Ordering::Relaxed);
         Ok(Some(call))
@@ -248,7 +251,7 @@ impl VacantInviteEntry<'_> {
         spawn: impl FnOnce(InviteLookupKeys) -> Result<(CallId, CallRef), E>,
     ) -> Result<(CallId, CallDirectoryEntry), E> {
         let directory = self.directory;
-        let mut requests = directory.by_request[stripe_of(request.0)].lock();
+        let mut requests = directory.by_request[stripe_of(request.high)].lock();
         let merged = requests.get(&request).and_then(|id| Some((*id, directory.find_call(*id)?)));
         if let Some(found) = merged.filter(|(_, call)| !call.slot().has_ended()) {
             return Ok(found);

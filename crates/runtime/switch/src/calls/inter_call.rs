@@ -23,13 +23,13 @@ pub(crate) fn deliver_to_call(calls: &Arc<Calls>, bytes: Bytes, tried: &[NodeId]
     let Ok(message) = Message::parse(bytes.clone()) else { return counters::count_rejection("unparsable") };
     let Some(id) = call_of(&message) else { return counters::count_rejection("no_dialog") };
     let flow = Flow::between_calls();
-    if let Some(call) = calls.directory.find_call(id).filter(|call| !call.slot().has_left()) {
+    if let Some(call) = calls.directory.find_call(id).filter(|call| !call.slot().has_moved_to_other_node()) {
         call.deliver_message(calls, id, CallMessage::Sip { bytes, flow }, DispatchMode::Queued);
         return;
     }
     let cluster = &calls.cluster;
     let is_carried = cluster
-        .next_node_for_call(id, tried)
+        .next_node_to_search_for_call(id, tried)
         .is_some_and(|node| cluster.forward_sip_message(node, &bytes, flow, tried));
     let may_come = calls.takeover.may_take_over(id) || cluster.may_call_exist_elsewhere(id);
     if is_carried || may_come || !message.is_request() || message.method() == Method::Ack {

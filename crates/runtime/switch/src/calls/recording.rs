@@ -60,13 +60,13 @@ impl Calls {
 
     /// Pauses or resumes a call's recording, and waits until its standby nodes know. With an `account`, only that
     /// account's recording changes. Returns `None` if the call is not on this node.
-    pub async fn pause_recording(
+    pub async fn set_recording_paused(
         &self,
         id: CallId,
         is_paused: bool,
         account: Option<String>,
     ) -> Option<RecordingPauseOutcome> {
-        let call = self.directory.find_call(id)?.actor().filter(|call| !call.slot.has_left())?.clone();
+        let call = self.directory.find_call(id)?.actor().filter(|call| !call.slot.has_moved_to_other_node())?.clone();
         let summary = ask_for_summary(&call).await.filter(|summary| summary.state != "clearing")?;
         if summary.recording.is_none_or(|state| account.as_ref().is_some_and(|own| !state.accounts.contains(own))) {
             return Some(RecordingPauseOutcome::NotRecorded);
@@ -92,7 +92,7 @@ impl Calls {
         };
         // A call that is moving has already been packed for its next node, and that of a fenced node may be elsewhere.
         let now = supervise::now().mono;
-        let is_safe = CallStanding::of_slot(self, &call.slot, now).permission() == ownership::Permission::Free
+        let is_safe = CallStanding::of_slot(self, &call.slot, now).send_permission() == ownership::Permission::Free
             && timeout(RECORDING_PAUSE_STANDBY_TIMEOUT, replicated).await.is_ok();
         Some(if is_safe { RecordingPauseOutcome::Done } else { RecordingPauseOutcome::NotReplicated })
     }

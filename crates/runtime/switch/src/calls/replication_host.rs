@@ -46,7 +46,7 @@ impl ReplicationHost for Arc<Calls> {
     }
 
     fn on_call_in_doubt(&self) {
-        self.takeover.start_reclaim();
+        self.takeover.mark_reclaim_due();
     }
 }
 

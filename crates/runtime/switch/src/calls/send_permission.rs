@@ -31,7 +31,7 @@ impl CallStanding {
         Self { state, lease }
     }
 
-    pub(super) const fn permission(self) -> Permission {
+    pub(super) const fn send_permission(self) -> Permission {
         self.state.permission(self.lease)
     }
 }

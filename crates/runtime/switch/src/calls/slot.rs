@@ -170,7 +170,7 @@ impl CallTurnState {
     /// The snapshot replaces that checkpoint, and restoring it adds the time since `written`. So its durations must be
     /// measured up to `written`, not up to `now`.
     fn panic_recovery_state(&self, written: Instant, now: Now) -> CallPanicRecoveryState {
-        let state = self.call.as_ref().and_then(|call| call.snapshot(now.back_to(written)));
+        let state = self.call.as_ref().and_then(|call| call.build_unencoded_checkpoint(now.back_to(written)));
         state
             .map_or(CallPanicRecoveryState::Nothing, |state| CallPanicRecoveryState::Snapshot(Box::new(state), written))
     }
@@ -222,7 +222,7 @@ impl CallSlot {
     }
 
     /// Whether another node now controls the call.
-    pub(crate) fn has_left(&self) -> bool {
+    pub(crate) fn has_moved_to_other_node(&self) -> bool {
         self.ownership().has_left()
     }
 
@@ -254,13 +254,13 @@ impl CallSlot {
 
     /// Whether the call may still write a CDR row. The rows of an ended call can wait for the lease. Waits for the end
     /// of the call's turn.
-    pub(crate) fn may_write_rows(&self) -> bool {
+    pub(crate) fn may_still_write_cdr_rows(&self) -> bool {
         if self.stage() != CallStage::Ended {
             return !self.has_ended();
         }
         let turn = self.lock_for_turn();
         let is_row_stashed = matches!(turn.data.held_effect.as_deref(), Some(Effect::Record(_)));
-        is_row_stashed || turn.call.as_deref().is_some_and(Call::has_unwritten_rows)
+        is_row_stashed || turn.call.as_deref().is_some_and(Call::has_queued_cdr_rows)
     }
 
     /// Locks the call to process one input (a turn). The caller must not hold a lock or be in any call's turn.
@@ -326,19 +326,19 @@ impl CallSlot {
     /// Whether another node may have taken this call over: it is still active here, but was replicated before this node
     /// was fenced (excluded from the cluster) and rejoined as incarnation `incarnation`. The other nodes must then
     /// confirm that none of them has the call.
-    pub(crate) fn is_in_doubt(&self, incarnation: u64) -> bool {
+    pub(crate) fn may_have_been_taken_over(&self, incarnation: u64) -> bool {
         self.ownership_in_incarnation(incarnation).is_in_doubt()
     }
 
     /// Until when the call's effects are held back to wait for the standby's acknowledgement of a checkpoint.
-    pub(super) fn held_until(&self) -> Option<Instant> {
-        self.with_tracker_if_replicated(|replica| replica.held_until())
+    pub(super) fn effects_held_until(&self) -> Option<Instant> {
+        self.with_tracker_if_replicated(|replica| replica.effects_held_until())
     }
 
     /// Stops holding back the call's effects once the wait for the standby has timed out. Returns whether they proceed
     /// although the checkpoint is unacknowledged.
-    pub(super) fn stop_waiting(&self, now: Instant) -> bool {
-        self.with_tracker_if_replicated(|replica| replica.stop_waiting(now).then_some(())).is_some()
+    pub(super) fn expire_standby_ack_wait(&self, now: Instant) -> bool {
+        self.with_tracker_if_replicated(|replica| replica.release_effects_if_timed_out(now).then_some(())).is_some()
     }
 }
 
@@ -362,7 +362,7 @@ impl CallSlot {
 
     /// Whether no separate snapshot is kept for recovery from a panic, because the idle call itself serves as one.
     #[must_use]
-    pub fn serves_as_own_snapshot(&self) -> bool {
+    pub fn is_snapshot_omitted_while_idle(&self) -> bool {
         matches!(self.shared.lock().crash, CallPanicRecoveryState::Whole(_))
     }
 
@@ -404,7 +404,7 @@ impl CallSlot {
     }
 
     /// Drops the recovery snapshot after the call has processed an input successfully. A checkpoint of this same state
-    /// that was serialised meanwhile is kept for a while ([`Self::let_go`]).
+    /// that was serialised meanwhile is kept for a while ([`Self::drop_cached_checkpoint`]).
     pub(super) fn drop_snapshot_after_input(&self, since: Instant) {
         let mut shared = self.shared.lock();
         if !matches!(shared.crash, CallPanicRecoveryState::Checkpoint(_, written) if written == since) {

@@ -95,9 +95,9 @@ pub(super) async fn spawn_timer_task(calls: Arc<Calls>, supervisor: ActorCell) -
     let work = async move {
         loop {
             if calls.stall.tick(supervise::now()) {
-                calls.cluster.doubt_lease(supervise::now().mono);
+                calls.cluster.distrust_lease_temporarily(supervise::now().mono);
             }
-            calls.effects.media.relay.follow_lease(|| calls.cluster.trusted_lease(supervise::now().mono));
+            calls.effects.media.relay.follow_lease(|| calls.cluster.trusted_lease_remaining(supervise::now().mono));
             let is_busy = calls.overload.measure_scheduler_delay(supervise::now().mono);
             let has_calls = is_busy || !calls.directory.is_empty();
             raft_store::set_has_calls(has_calls);
@@ -109,13 +109,13 @@ pub(super) async fn spawn_timer_task(calls: Arc<Calls>, supervisor: ActorCell) -
             }
             let idle = supervise::until_tick(TIMER_WHEEL_IDLE_TICK);
             let now = supervise::now().mono;
-            let pause = if !is_busy && calls.timers.may_sleep_until(now + idle) {
+            let pause = if !is_busy && calls.timers.try_reserve_sleep_until(now + idle) {
                 idle
             } else {
                 supervise::until_tick(TIMER_WHEEL_TICK)
             };
             calls.stall.expect_gap(pause);
-            calls.overload.expect_tick(now + pause);
+            calls.overload.set_next_measurement_time(now + pause);
             calls.timers.sleep_until_woken(pause).await;
         }
     };

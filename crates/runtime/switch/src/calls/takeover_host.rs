@@ -71,7 +71,7 @@ impl LocalCalls for Weak<Calls> {
     }
 
     fn last_delayed_request(&self) -> Option<Instant> {
-        self.upgrade()?.overload.last_delayed_request()
+        self.upgrade()?.overload.last_delayed_request_time()
     }
 
     fn count_held_cdrs(&self) -> usize {

@@ -175,7 +175,7 @@ impl CallTurnRunner<'_> {
             && self.slot.stage() == CallStage::Ended
             && state.data.held_effect.is_none()
             && state.data.held_rows.is_empty()
-            && call.is_lingering()
+            && call.only_answers_retransmissions()
             && let Some(transition) = self.slot.ownership().next(::ownership::Input::Closed, Lease::Held)
         {
             self.slot.set_ownership(transition.state);
@@ -219,19 +219,19 @@ pub(super) struct CallTurn<'a> {
 impl CallTurn<'_> {
     /// Processes one message for the call, and executes the resulting effects.
     pub(super) fn process_message(&mut self, now: Now, message: CallMessage) {
-        if self.awaits_owner(now, &message) {
+        if self.defer_timer_while_487_held(now, &message) {
             return;
         }
-        let permission = self.follow_cluster(now);
+        let permission = self.refresh_ownership_and_permission(now);
         // A BYE may have waited in its socket, also on a node that needs no lease.
         if permission == Permission::Mute || self.calls.stall.is_stale(now.mono) {
-            self.note_stall(now);
+            self.report_node_stall_to_call(now);
         }
         match permission {
             Permission::Gone => return self.abandon_call(),
             // A hangup ends the call and its billing on whichever node gets it, however long it has waited.
             Permission::Mute
-                if !self.slot.has_left()
+                if !self.slot.has_moved_to_other_node()
                     && matches!(&message, CallMessage::Sip { bytes, .. } if bytes.starts_with(b"BYE ")) =>
             {
                 self.call.note_lost_lease();
@@ -247,10 +247,10 @@ impl CallTurn<'_> {
             Permission::Mute | Permission::Free => {}
         }
         if self.call.takeover_count() > 0
-            && let Some(call_ids) = self.call.call_ids()
+            && let Some(call_ids) = self.call.call_ids_if_idle()
         {
             // Any input may end the call, and its former owner may query this node only afterwards.
-            self.calls.takeover.note_connected(self.id, call_ids);
+            self.calls.takeover.note_both_legs_moved(self.id, call_ids);
         }
         match message {
             CallMessage::Sip { bytes, flow } => {
@@ -264,20 +264,20 @@ impl CallTurn<'_> {
                 }
             }
             CallMessage::Timer => self.on_timer(now),
-            CallMessage::Quiet(quiet) => self.watch_audio(now, quiet),
+            CallMessage::Quiet(quiet) => self.report_audio_silence_to_call(now, quiet),
             CallMessage::Input(input) => {
                 if let Input::MediaHeard(side) = *input {
                     self.on_first_audio(now, side);
                 }
                 if let Some((side, reason)) = input.decryption_failure() {
-                    self.log_undecryptable(now, side, reason);
+                    self.log_media_security_failure(now, side, reason);
                 }
                 self.feed_input(now, *input);
             }
             CallMessage::Show(reply) => {
                 let _ = reply.send(self.call.summary(now));
             }
-            CallMessage::Api(request) => return self.on_api(now, *request),
+            CallMessage::Api(request) => return self.handle_api_request(now, *request),
             CallMessage::Channel(waited) => self.on_admission_result(now, *waited),
             // The held effects resume below.
             CallMessage::Kept => {}
@@ -302,7 +302,7 @@ impl CallTurn<'_> {
         if let Input::MediaFreed(stats) = &input {
             self.calls.effects.traces.figures(&mut self.data.trace, now, stats);
         }
-        let is_set_up = self.call.is_set_up();
+        let is_set_up = self.call.is_answered_or_ended();
         self.calls
             .contexts
             .with_pinned_context(&mut self.data.view, is_set_up, |cx| self.call.handle_input(cx, now, input));
@@ -312,7 +312,7 @@ impl CallTurn<'_> {
     fn on_admission_result(&mut self, now: Now, waited: AdmissionResult) {
         // Without an actor the call has ended, and the resources in its slot are released with it.
         let Some(me) = self.own_call_ref() else { return };
-        if let EffectOutcome::Answer(input) = self.calls.effects.continue_after_wait(&me, now, waited) {
+        if let EffectOutcome::Answer(input) = self.calls.effects.resume_admission_after_wait(&me, now, waited) {
             self.feed_input(now, input);
         }
     }
@@ -323,7 +323,7 @@ impl CallTurn<'_> {
     }
 
     /// Logs which party's audio cannot be decrypted, since an operator must fix that at one end.
-    fn log_undecryptable(&self, now: Now, side: MediaSide, reason: &str) {
+    fn log_media_security_failure(&self, now: Now, side: MediaSide, reason: &str) {
         let call = self.call.summary(now);
         let trunk = if side == MediaSide::A { call.ingress_trunk } else { call.egress_trunk };
         if reason == ::call::record::CDR_REASON_UNDECRYPTABLE_MEDIA {
@@ -369,28 +369,28 @@ impl CallTurn<'_> {
             self.is_over |= is_new;
             return;
         }
-        if let Some(message) = self.hold_cancellation(now, message, flow) {
+        if let Some(message) = self.hold_487_if_owner_uncertain(now, message, flow) {
             self.feed_input(now, Input::Message { message, flow });
         }
     }
 
     fn on_timer(&mut self, now: Now) {
-        if self.slot.stop_waiting(now.mono) {
+        if self.slot.expire_standby_ack_wait(now.mono) {
             metrics::counter!("tandem_checkpoints_late_total").increment(1);
         }
         if self.send_permission(now) == Permission::Restricted {
-            self.call.delay_refreshes(now);
+            self.call.delay_session_refreshes(now);
         }
-        let is_set_up = self.call.is_set_up();
+        let is_set_up = self.call.is_answered_or_ended();
         self.calls.contexts.with_pinned_context(&mut self.data.view, is_set_up, |cx| self.call.handle_timeout(cx, now));
     }
 
     fn send_permission(&self, now: Now) -> Permission {
-        CallStanding::of_slot(self.calls, self.slot, now.mono).permission()
+        CallStanding::of_slot(self.calls, self.slot, now.mono).send_permission()
     }
 
-    fn is_in_doubt(&self) -> bool {
-        self.slot.is_in_doubt(self.calls.cluster.incarnation())
+    fn may_have_been_taken_over(&self) -> bool {
+        self.slot.may_have_been_taken_over(self.calls.cluster.incarnation())
     }
 
     fn arm_timer(&self, now: Now, deadline: Option<Instant>) {
@@ -404,14 +404,14 @@ impl CallTurn<'_> {
         let permission = self.send_permission(now);
         if permission == Permission::Free {
             for row in std::mem::take(&mut self.data.held_rows) {
-                self.close_row(now, Box::new(row));
+                self.store_finished_cdr_row(now, Box::new(row));
             }
         }
         // Holding back the rest of a reaction could leave one party moved and the other not.
         self.is_party_message |= self.data.has_delayed_reaction;
-        while permission != Permission::Mute && self.slot.held_until().is_none() {
+        while permission != Permission::Mute && self.slot.effects_held_until().is_none() {
             if self.slot.ownership().is_tentative() {
-                self.commit_if_settled(now);
+                self.commit_takeover_if_settled(now);
             }
             let stashed = self.data.held_effect.take();
             let is_new = stashed.is_none();
@@ -438,11 +438,11 @@ impl CallTurn<'_> {
             let Some(effect) = self.store_before_effect(now, effect) else { continue };
             self.execute_effect(now, effect, permission, asked);
         }
-        self.data.has_delayed_reaction = self.is_party_message && self.slot.held_until().is_some();
+        self.data.has_delayed_reaction = self.is_party_message && self.slot.effects_held_until().is_some();
         if self.slot.ownership().is_tentative() && self.call.tentative_outcome() == TentativeOutcome::PartyStayed {
-            self.apply_ownership(now, ::ownership::Input::PartyStayed);
+            self.apply_ownership_input(now, ::ownership::Input::PartyStayed);
         }
-        self.await_input(now, permission);
+        self.finish_turn_and_arm_timer(now, permission);
     }
 
     /// Executes one effect, for which a party may have `asked`.
@@ -452,7 +452,7 @@ impl CallTurn<'_> {
             Effect::Record(CdrOperation::Close(row)) if permission != Permission::Free => {
                 self.hold_row_until_owner_is_known(*row);
             }
-            Effect::Record(CdrOperation::Close(row)) => self.close_row(now, row),
+            Effect::Record(CdrOperation::Close(row)) => self.store_finished_cdr_row(now, row),
             Effect::Checkpoint(point) => self.write_checkpoint(now, point),
             Effect::Send { bytes, to, outline: summary, .. } if to.is_between_calls() => {
                 let sent = trace::OutgoingMessage { bytes: &bytes, to: &to, outline: summary, handed: true };
@@ -467,7 +467,7 @@ impl CallTurn<'_> {
             }
             Effect::Event(MetricEvent::Moved { remote, outcome }) => {
                 self.calls.effects.traces.followed(&mut self.data.trace, now, remote, outcome);
-                self.call.note_leg_moved(now);
+                self.call.extend_takeover_audio_gap(now);
                 self.calls.takeover.note_reinvite_outcome(self.id, self.slot, now.mono, remote, outcome);
             }
             other @ (Effect::Send { .. }
@@ -503,9 +503,9 @@ impl CallTurn<'_> {
     }
 
     /// Prepares the call for its next input, or for the time at which its held effects may resume.
-    fn await_input(&mut self, now: Now, permission: Permission) {
+    fn finish_turn_and_arm_timer(&mut self, now: Now, permission: Permission) {
         if permission != Permission::Mute {
-            self.release_100_trying(now);
+            self.send_held_100_trying_when_safe(now);
         }
         let waits = permission == Permission::Mute || self.data.held_effect.is_some();
         // The audio of an ended call stops with its billing, even if its BYEs must wait. A moving call may continue on
@@ -524,7 +524,7 @@ impl CallTurn<'_> {
         let effect = self.call.poll_effect();
         if let Some(Effect::ReleaseIngress { from }) = &effect {
             // The callee's account keeps its channel until the BYE or CANCEL has been sent.
-            self.calls.effects.release_pools(self.slot, self.call, |kind, subject| match kind {
+            self.calls.effects.release_spare_pool_channels(self.slot, self.call, |kind, subject| match kind {
                 PoolKind::Line => **from.name() == *subject,
                 PoolKind::Inbound | PoolKind::Number => false,
                 PoolKind::Account | PoolKind::Paid | PoolKind::Burst | PoolKind::Outbound => {
@@ -532,12 +532,12 @@ impl CallTurn<'_> {
                 }
             });
         } else if effect.as_ref().is_none_or(|it| matches!(it, Effect::ReleaseEgress { .. }) || it.rejects_invite()) {
-            self.calls.effects.release_pools(self.slot, self.call, |_, _| true);
+            self.calls.effects.release_spare_pool_channels(self.slot, self.call, |_, _| true);
         }
         // By now the CDR row of a late answer has been charged.
         let is_due = matches!(effect, None | Some(Effect::AcquireEgress { .. }));
         if self.data.keeps_credit && is_due && self.data.held_rows.is_empty() {
-            self.calls.effects.release_kept_credit(self.slot, self.call);
+            self.calls.effects.release_late_answer_credit(self.slot, self.call);
         }
         effect
     }
@@ -549,12 +549,12 @@ impl CallTurn<'_> {
         let look = (waits || holds_back || may_go_back).then(|| now.mono + SEND_PERMISSION_POLL_INTERVAL);
         let own =
             if waits { None } else { self.call.poll_timeout().into_iter().chain(self.deadline_for_100_trying()).min() };
-        self.arm_timer(now, own.into_iter().chain(look).chain(self.slot.held_until()).min());
+        self.arm_timer(now, own.into_iter().chain(look).chain(self.slot.effects_held_until()).min());
     }
 
     fn perform_effect(&mut self, now: Now, effect: Effect) -> EffectOutcome {
         if let Effect::Event(MetricEvent::Attempt { direction: ::call::effect::TrunkDirection::Egress, .. }) = effect {
-            let row = || self.calls.contexts.with_context(|cx| self.call.row_of_sent_attempt(cx, now));
+            let row = || self.calls.contexts.with_context(|cx| self.call.cdr_row_of_sent_attempt(cx, now));
             self.calls.effects.feed.queue_reports(|| row().map(Box::new).map(EventReport::Offered));
         }
         self.calls.effects.perform_effect(

@@ -57,7 +57,7 @@ pub(super) fn deliver_report(calls: &Calls, from: NodeId, report: VisitReport) {
     match venue_owner(calls, view.tables(), &report.venue) {
         ShardOwner::Ours => {
             let is_settled =
-                report.is_admitted || !calls.cluster.has_moved_shards(now, CALL_QUEUE_FAILOVER_SETTLE_TIME);
+                report.is_admitted || !calls.cluster.has_recent_shard_move(now, CALL_QUEUE_FAILOVER_SETTLE_TIME);
             let verdicts =
                 calls.visits.coordinator.lock().handle_report(now, view.tables(), (from, report), is_settled);
             deliver_verdicts(calls, verdicts);
@@ -75,7 +75,7 @@ fn deliver_verdicts(calls: &Calls, verdicts: VisitVerdictsWithNode) {
         if node != calls.cluster.own_node_id() {
             send_message(calls, node, build_message(Content::Verdict(verdict)));
         } else if let Some(entry) = CallId::parse(verdict.call.as_bytes()).and_then(|id| calls.directory.find_call(id))
-            && !entry.slot().has_left()
+            && !entry.slot().has_moved_to_other_node()
             && let Some(call) = entry.actor()
         {
             call.cast(CallMessage::Input(Box::new(Input::Visit(Box::new(verdict)))));
@@ -111,7 +111,7 @@ fn send_audio(calls: &Calls, InterNodeRoomFrame { room, to, ulaw }: InterNodeRoo
 
 impl Calls {
     /// Asks the coordinator of a queue or room; `None` if it does not respond.
-    pub async fn query_venue(self: &Arc<Self>, query: VisitQuery) -> Option<VisitStatus> {
+    pub async fn query_queue_or_room(self: &Arc<Self>, query: VisitQuery) -> Option<VisitStatus> {
         let view = self.contexts.tables.view();
         match venue_owner(self, view.tables(), &query.venue) {
             ShardOwner::Ours => Some(answer_query(self, &query).await),
@@ -197,7 +197,10 @@ async fn distribute_callers(calls: &Arc<Calls>) {
             paused_until = now + CALL_QUEUE_FAILOVER_SETTLE_TIME;
         }
         let may_decide = calls.cluster.holds_lease(now) || calls.cluster.is_isolated();
-        if may_decide && now >= paused_until && !calls.cluster.has_moved_shards(now, CALL_QUEUE_FAILOVER_SETTLE_TIME) {
+        if may_decide
+            && now >= paused_until
+            && !calls.cluster.has_recent_shard_move(now, CALL_QUEUE_FAILOVER_SETTLE_TIME)
+        {
             let verdicts = calls.visits.coordinator.lock().distribute(now, view.tables(), (asked, &lines));
             deliver_verdicts(calls, verdicts);
         }

@@ -29,7 +29,7 @@ pub struct VoicemailJob {
 
 impl Drop for VoicemailJob {
     fn drop(&mut self) {
-        if let Some(call) = self.call.as_ref().filter(|call| !call.slot.has_left()) {
+        if let Some(call) = self.call.as_ref().filter(|call| !call.slot.has_moved_to_other_node()) {
             let input = Input::Voicemail(Box::new((self.request.clone(), self.reply.clone())));
             call.cast(CallMessage::Input(Box::new(input)));
         }
@@ -64,7 +64,7 @@ impl MediaRelayControl {
     /// Executes [`call::Effect::Voicemail`].
     pub(crate) fn send_mailbox_request(&self, slot: &CallSlot, call: Option<CallRef>, request: VoicemailRequest) {
         // The call's new node continues the recording, which must not be delivered before it is complete.
-        if slot.has_left() {
+        if slot.has_moved_to_other_node() {
             return;
         }
         let purpose = relay::AudioTapPurpose::Voicemail(request.side.index());

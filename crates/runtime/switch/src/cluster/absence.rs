@@ -53,7 +53,7 @@ impl ShardEpochs {
 
     /// Whether every call of one of this node's shards must have been handed over to it by now, so that an unknown call
     /// ID from `epoch` means that the call does not exist.
-    pub(super) fn is_complete(&self, shard: u16, epoch: u32, now: Instant) -> bool {
+    pub(super) fn is_shard_handover_complete(&self, shard: u16, epoch: u32, now: Instant) -> bool {
         let Some(seen) = self.0.load().get(usize::from(shard)).copied() else { return true };
         epoch <= seen.epoch && seen.since.is_none_or(|since| now.since(since) > SHARD_HANDOVER_GRACE)
     }
@@ -89,10 +89,10 @@ mod tests {
         let epochs = ShardEpochs::new(&Cluster::default(), false, after(1));
         let cluster = founded();
         epochs.note_changed_epochs(&cluster, after(2));
-        assert!(epochs.is_complete(0, 1, after(2)));
+        assert!(epochs.is_shard_handover_complete(0, 1, after(2)));
         let epochs = ShardEpochs::new(&cluster, true, after(1));
-        assert!(!epochs.is_complete(0, 1, after(11)));
-        assert!(epochs.is_complete(0, 1, after(12)));
+        assert!(!epochs.is_shard_handover_complete(0, 1, after(11)));
+        assert!(epochs.is_shard_handover_complete(0, 1, after(12)));
     }
 
     #[test]
@@ -102,14 +102,14 @@ mod tests {
         move_first(&mut cluster, None);
         epochs.note_changed_epochs(&cluster, after(20));
         epochs.note_changed_epochs(&cluster, after(25));
-        assert!(!epochs.is_complete(0, 1, after(30)), "counted from the first look");
-        assert!(epochs.is_complete(1, 1, after(20)));
-        assert!(epochs.is_complete(0, 1, after(31)));
+        assert!(!epochs.is_shard_handover_complete(0, 1, after(30)), "counted from the first look");
+        assert!(epochs.is_shard_handover_complete(1, 1, after(20)));
+        assert!(epochs.is_shard_handover_complete(0, 1, after(31)));
     }
 
     #[test]
     fn a_call_of_an_unknown_epoch_is_not_reported_absent() {
         let epochs = ShardEpochs::new(&founded(), false, after(1));
-        assert!(!epochs.is_complete(0, 2, after(100)));
+        assert!(!epochs.is_shard_handover_complete(0, 2, after(100)));
     }
 }

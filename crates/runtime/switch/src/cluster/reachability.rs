@@ -46,7 +46,7 @@ pub(crate) struct ReachabilityState {
 impl ReachabilityState {
     /// Records that a SIP message arrived, as evidence that SIP peers can reach this node. After the first few,
     /// further ones cost two atomic loads until the next [`Self::take_received_sip`].
-    pub(crate) fn note_sip_message(&self, bytes: &[u8], classify: impl FnOnce() -> UplinkEvidence) {
+    pub(crate) fn note_received_sip_message(&self, bytes: &[u8], classify: impl FnOnce() -> UplinkEvidence) {
         if !self.is_answered.load(Ordering::Relaxed) && (bytes.starts_with(b"SIP/2.0 ") || bytes.starts_with(b"ACK ")) {
             self.is_answered.store(true, Ordering::Relaxed);
         }
@@ -89,9 +89,9 @@ impl ReachabilityState {
 
     /// Whether a drain would silence a call that has audio here, because a party could get its re-INVITE only through
     /// this node's SIP ports.
-    pub(crate) fn must_keep_call(&self, call: &Call, locals: &LocalListeners) -> bool {
+    pub(crate) fn would_drain_lose_call_audio(&self, call: &Call, locals: &LocalListeners) -> bool {
         self.has_only_media.load(Ordering::Relaxed)
-            && call.remote_parties(locals).iter().any(|it| it.is_tied && it.flow.edge == 0)
+            && call.parties_to_reach_on_takeover(locals).iter().any(|it| it.is_tied && it.flow.edge == 0)
     }
 
     /// If `node` has lost its uplink, the time since when it may have missed a BYE.
@@ -113,7 +113,7 @@ impl ReachabilityState {
     }
 
     /// Records a call that this node took over in place of its shard's owner (a guest call).
-    pub(crate) fn add_guest_call(&self, call: CallId) {
+    pub(crate) fn add_foreign_shard_call(&self, call: CallId) {
         let mut guests = self.guest_calls.lock();
         if guests.insert(call) && guests.len() == 1 {
             self.changed.notify_one();
@@ -122,14 +122,14 @@ impl ReachabilityState {
 
     /// Forgets the ended calls among those that this node took over in place of their shard's owner, and returns
     /// whether any remain.
-    pub(crate) fn has_guest_calls(&self, is_here: impl Fn(CallId) -> bool) -> bool {
+    pub(crate) fn prune_and_check_foreign_shard_calls(&self, is_here: impl Fn(CallId) -> bool) -> bool {
         let mut guests = self.guest_calls.lock();
         guests.retain(|call| is_here(*call));
         !guests.is_empty()
     }
 
     /// The nodes that carry calls of shards that they do not own.
-    pub(crate) fn nodes_with_guest_calls(&self) -> Vec<NodeId> {
+    pub(crate) fn nodes_with_foreign_shard_calls(&self) -> Vec<NodeId> {
         self.reports.load().0.iter().filter(|(_, report)| report.has_guests).map(|(node, _)| *node).collect()
     }
 }

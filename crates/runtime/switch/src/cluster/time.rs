@@ -18,7 +18,7 @@ pub fn majority_time(mut times: Vec<Wall>) -> Option<Wall> {
 impl Cluster {
     /// The clocks of the reachable members; `None` unless they and this node include a quorum of the voters.
     #[must_use]
-    pub fn other_clocks(&self) -> Option<Vec<Wall>> {
+    pub fn peer_clock_times_if_quorum(&self) -> Option<Vec<Wall>> {
         let Some(mesh) = self.mesh() else { return Some(Vec::new()) };
         let peers = mesh.peers();
         let voters = self.tables.voters();
@@ -31,7 +31,7 @@ impl Cluster {
     /// The time for work that cannot wait: this node's `own`, unless a majority of the clocks contradicts it.
     #[must_use]
     pub fn corrected_time(&self, own: Wall) -> Wall {
-        let times = self.other_clocks().into_iter().flatten().chain([own]).collect();
+        let times = self.peer_clock_times_if_quorum().into_iter().flatten().chain([own]).collect();
         majority_time(times).filter(|time| time.0.abs_diff(own.0) > MAX_CLOCK_SKEW_MS).unwrap_or(own)
     }
 }

@@ -134,7 +134,7 @@ impl CallEffectExecutor {
             match self.credit.reserve_credit(&wants.account, missing_credit(&me.slot, number, &wants), wait) {
                 CreditReserveOutcome::Now(reservation) => {
                     self.credit.attempt_counters.served_locally.increment(1);
-                    self.note_reservation(&me.slot, number, &wants.account, reservation);
+                    self.add_or_release_reservation(&me.slot, number, &wants.account, reservation);
                 }
                 CreditReserveOutcome::Uncounted => {}
                 CreditReserveOutcome::Refused(why) => {
@@ -172,7 +172,7 @@ impl CallEffectExecutor {
             };
             match self.credit.reserve_credit(&wants.account, want, wait) {
                 CreditReserveOutcome::Now(reservation) => {
-                    self.note_reservation(slot, attempt, &wants.account, reservation)
+                    self.add_or_release_reservation(slot, attempt, &wants.account, reservation)
                 }
                 // Report enough for the next period; with nothing, the call would end immediately.
                 CreditReserveOutcome::Uncounted => {
@@ -186,7 +186,7 @@ impl CallEffectExecutor {
         EffectOutcome::Answer(reserved_credit_input(slot, attempt, &wants.account))
     }
 
-    fn note_reservation(&self, slot: &CallSlot, attempt: u32, account: &Name, reservation: Reservation) {
+    fn add_or_release_reservation(&self, slot: &CallSlot, attempt: u32, account: &Name, reservation: Reservation) {
         if let Some(unclaimed) = slot.add_reservation(attempt, account, reservation) {
             self.credit.release_reservation(account, unclaimed, Money::ZERO);
         }
@@ -218,7 +218,7 @@ impl CallEffectExecutor {
                 }
             }
         }
-        self.release_unspent(
+        self.release_reservations_at_no_cost(
             slot.with_reservations(|reservations| {
                 reservations.take_reservations_of_closed_row(row.attempt, row.is_final)
             }),
@@ -239,19 +239,21 @@ impl CallEffectExecutor {
     }
 
     /// Releases the credit that was kept for late answers which can no longer come, or have been charged.
-    pub(crate) fn release_kept_credit(&self, slot: &CallSlot, call: &Call) {
+    pub(crate) fn release_late_answer_credit(&self, slot: &CallSlot, call: &Call) {
         let is_over = |attempt| call.chargeable_abandoned_attempts().all(|pending| pending != attempt);
-        self.release_unspent(slot.with_reservations(|reservations| reservations.take_kept_reservations(is_over)));
+        self.release_reservations_at_no_cost(
+            slot.with_reservations(|reservations| reservations.take_late_answer_reservations(is_over)),
+        );
     }
 
     /// Gives up the credit reservations that a call still has when it is removed from this node.
-    pub(crate) fn return_reservations(&self, slot: &CallSlot) {
+    pub(crate) fn release_reservations_of_removed_call(&self, slot: &CallSlot) {
         for (account, reservation) in slot.with_reservations(CallCreditReservations::take_all) {
-            self.credit.surrender_reservation(&account, reservation);
+            self.credit.release_reservation_without_cdr(&account, reservation);
         }
     }
 
-    fn release_unspent(&self, reservations: Vec<(Name, Reservation)>) {
+    fn release_reservations_at_no_cost(&self, reservations: Vec<(Name, Reservation)>) {
         for (account, reservation) in reservations {
             self.credit.release_reservation(&account, reservation, Money::ZERO);
         }
@@ -266,7 +268,7 @@ impl CallEffectExecutor {
             let limits = LimitScope::of(&account, of_leg);
             let inherited = failed.map(|node| (node, limits.funds(call.spent_credit(attempt, &account))));
             let reservation = self.credit.adopt_reservation(&account, limits.funds(amount), inherited);
-            self.note_reservation(slot, attempt, &account, reservation);
+            self.add_or_release_reservation(slot, attempt, &account, reservation);
         }
     }
 }

@@ -59,7 +59,7 @@ async fn serve_credit_requests(credit: Arc<CreditAllocations>) -> String {
             }
             entered = wait_for_submitted_requests(&mut entering) => {
                 if let Some(InFlightCreditRequests { requests, .. }) = entering.take() {
-                    credit.on_requests_submitted(&requests, entered);
+                    credit.on_ledger_submission_result(&requests, entered);
                 }
             }
             () = tokio::time::sleep(pause + Duration::from_millis(1)) => {}
@@ -130,7 +130,7 @@ impl CreditAllocations {
         if requests.is_empty() {
             return None;
         }
-        if !self.all_members_support(BUNDLE_TAKEOVER_PROTOCOL) {
+        if !self.all_members_support_protocol(BUNDLE_TAKEOVER_PROTOCOL) {
             // An older member would ignore the field, and so compute another ledger.
             for (wallet, request) in &mut requests {
                 request.inherited_bundled.clear();
@@ -145,7 +145,7 @@ impl CreditAllocations {
         Some(InFlightCreditRequests { requests, task: supervise::spawn(async move { tables.money(entries).await }) })
     }
 
-    fn on_requests_submitted(
+    fn on_ledger_submission_result(
         &self,
         requests: &[(Arc<Wallet>, CreditRequest)],
         entered: Result<(), raft_store::TableStoreError>,

@@ -28,8 +28,8 @@ impl LegCreditReservation {
 }
 
 impl CallCreditReservations {
-    /// Adds to a leg's reservation. [`CallSlot::reservation`](crate::calls::slot::CallSlot::stake) first checks that
-    /// the call still exists.
+    /// Adds to a leg's reservation. [`add_reservation`](crate::calls::slot::CallSlot::add_reservation) first
+    /// checks that the call still exists.
     pub(crate) fn add_reservation(&mut self, attempt: u32, account: &Name, reservation: Reservation) {
         match self.0.iter_mut().find(|leg| leg.is_for(attempt, account)) {
             Some(leg) => leg.reservation = leg.reservation.with(reservation),
@@ -62,7 +62,7 @@ impl CallCreditReservations {
     }
 
     /// Exempts a leg from [`Self::take_reservations_of_closed_row`].
-    pub(crate) fn keep_after_close(&mut self, attempt: u32) {
+    pub(crate) fn keep_for_late_answer(&mut self, attempt: u32) {
         self.0.iter_mut().for_each(|leg| leg.is_kept |= leg.attempt == attempt);
     }
 
@@ -72,7 +72,7 @@ impl CallCreditReservations {
     }
 
     /// Removes and returns the kept reservations of the attempts that `is_over` selects.
-    pub(super) fn take_kept_reservations(&mut self, is_over: impl Fn(u32) -> bool) -> Vec<(Name, Reservation)> {
+    pub(super) fn take_late_answer_reservations(&mut self, is_over: impl Fn(u32) -> bool) -> Vec<(Name, Reservation)> {
         self.take_if(|leg| leg.is_kept && is_over(leg.attempt))
     }
 
@@ -106,10 +106,10 @@ mod tests {
         let account = Name::from("a");
         reservations.add_reservation(1, &account, reservation(5));
         reservations.add_reservation(2, &account, reservation(7));
-        reservations.keep_after_close(1);
-        assert_eq!(reservations.take_kept_reservations(|attempt| attempt == 2), []);
+        reservations.keep_for_late_answer(1);
+        assert_eq!(reservations.take_late_answer_reservations(|attempt| attempt == 2), []);
         assert_eq!(reservations.take_reservations_of_closed_row(1, true), [(account.clone(), reservation(7))]);
-        assert_eq!(reservations.take_kept_reservations(|attempt| attempt == 1), [(account, reservation(5))]);
+        assert_eq!(reservations.take_late_answer_reservations(|attempt| attempt == 1), [(account, reservation(5))]);
     }
 
     #[test]

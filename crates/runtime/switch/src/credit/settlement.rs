@@ -16,7 +16,7 @@ const CREDIT_SETTLEMENT_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// process of this node.
 pub(crate) fn has_unreported_credit(calls: &Calls) -> bool {
     calls.effects.credit.has_unreported_takeover_credit()
-        || calls.replication.replica_store.is_handing_on_calls(&calls.cluster, supervise::now().mono)
+        || calls.replication.replica_store.has_pending_takeovers(&calls.cluster, supervise::now().mono)
         || calls.takeover.postponed_count() > 0
         || !calls.effects.records.has_posted_earlier_rows()
 }

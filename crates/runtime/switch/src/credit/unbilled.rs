@@ -25,7 +25,7 @@ struct UnbilledLeg {
 }
 
 impl UnbilledLeg {
-    fn lasts_ms(&self, now: Instant) -> u64 {
+    fn duration_ms(&self, now: Instant) -> u64 {
         u64::try_from((self.duration_at_opening + now.since(self.opened)).as_millis()).unwrap_or(u64::MAX)
     }
 }
@@ -64,7 +64,8 @@ impl Calls {
             }
             slot.with_unbilled_legs(|unbilled| {
                 for leg in &unbilled.0 {
-                    for (payer, cost) in ledger::costs(view.tables(), &leg.rating, leg.lasts_ms(now.mono), now.wall) {
+                    for (payer, cost) in ledger::costs(view.tables(), &leg.rating, leg.duration_ms(now.mono), now.wall)
+                    {
                         *all.entry(Arc::clone(payer)).or_default() += cost;
                     }
                 }

@@ -103,7 +103,7 @@ impl SipLookupTransaction {
                 Some(response) = responses.recv() => {
                     // The response to our CANCEL has the same branch.
                     let is_of_invite = response.get(Name::CSeq).is_some_and(|cseq| cseq.ends_with("INVITE"));
-                    if is_of_invite && self.is_final(&mut machine, &response) {
+                    if is_of_invite && self.acknowledge_if_final(&mut machine, &response) {
                         let _ = reply.send(response);
                         return;
                     }
@@ -121,7 +121,7 @@ impl SipLookupTransaction {
     }
 
     /// Whether a response is final. If so it is acknowledged, and a session that the server wrongly accepted is ended.
-    fn is_final(&self, machine: &mut ClientInvite, response: &Message) -> bool {
+    fn acknowledge_if_final(&self, machine: &mut ClientInvite, response: &Message) -> bool {
         if let TransactionAction::SendAndDeliver(ack) = machine.handle_response(supervise::now().mono, response) {
             self.send_bytes(ack);
         }

@@ -15,10 +15,15 @@ const PORT_RESERVATION_TTL: Duration = Duration::from_secs(10);
 /// The port pairs of a call with one stream.
 const SINGLE_STREAM_PORT_PAIRS: usize = 2;
 
+struct PortReservation {
+    pairs: usize,
+    until: Instant,
+}
+
 /// The port pairs reserved for each call, and until when.
 #[derive(Default)]
 pub(super) struct PortReservations {
-    calls: Mutex<FxHashMap<CallId, (usize, Instant)>>,
+    calls: Mutex<FxHashMap<CallId, PortReservation>>,
     /// Their sum, so that other calls normally take no lock.
     pairs: AtomicUsize,
 }
@@ -32,23 +37,23 @@ impl MediaRelayControl {
         }
         let fits = pairs <= self.unreserved_pair_count();
         if fits {
-            calls.insert(id, (pairs, supervise::now().mono + PORT_RESERVATION_TTL));
+            calls.insert(id, PortReservation { pairs, until: supervise::now().mono + PORT_RESERVATION_TTL });
             self.reservations.pairs.fetch_add(pairs, Relaxed);
         }
         fits
     }
 
     /// Keeps a call's reservation, if it has one, while its move is delayed by up to `delay`.
-    pub(crate) fn extend_reservation(&self, id: CallId, delay: Duration) {
-        if let Some((_, until)) = self.reservations.calls.lock().get_mut(&id) {
-            *until = supervise::now().mono + delay + PORT_RESERVATION_TTL;
+    pub(crate) fn extend_port_reservation(&self, id: CallId, delay: Duration) {
+        if let Some(reservation) = self.reservations.calls.lock().get_mut(&id) {
+            reservation.until = supervise::now().mono + delay + PORT_RESERVATION_TTL;
         }
     }
 
     /// Ends a call's reservation, if it has one.
-    pub(crate) fn end_reservation(&self, id: CallId) {
+    pub(crate) fn release_port_reservation(&self, id: CallId) {
         if self.reservations.pairs.load(Relaxed) > 0
-            && let Some((pairs, _)) = self.reservations.calls.lock().remove(&id)
+            && let Some(PortReservation { pairs, .. }) = self.reservations.calls.lock().remove(&id)
         {
             self.reservations.pairs.fetch_sub(pairs, Relaxed);
         }
@@ -65,8 +70,8 @@ impl MediaRelayControl {
     pub(crate) fn is_full(&self) -> bool {
         let now = supervise::now().mono;
         let mut calls = self.reservations.calls.lock();
-        calls.retain(|_, (_, until)| now < *until);
-        self.reservations.pairs.store(calls.values().map(|(pairs, _)| pairs).sum(), Relaxed);
+        calls.retain(|_, reservation| now < reservation.until);
+        self.reservations.pairs.store(calls.values().map(|reservation| reservation.pairs).sum(), Relaxed);
         self.unreserved_pair_count() < SINGLE_STREAM_PORT_PAIRS
     }
 

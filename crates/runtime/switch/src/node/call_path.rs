@@ -59,7 +59,7 @@ pub(super) fn supervision_plan(
         child_spec(components, "credit", |node, up| async move { credit::spawn(Arc::clone(&node.credit), up).await });
     let copying = components.cluster.mesh().map(|_| {
         child_spec(components, "cdr_copies", |components, up| async move {
-            Ok(components.cdr.spawn_copying(components.calls.clone(), up).await?)
+            Ok(components.cdr.spawn_replicator(components.calls.clone(), up).await?)
         })
     });
     let cdrs = child_spec(components, "cdrs", |components, up| async move {

@@ -94,14 +94,14 @@ impl Actor for ClusterWatcher {
         }
         let calls = &state.calls;
         calls.cluster.refresh_call_id_shards();
-        calls.effects.trunks.follow_cluster();
+        calls.effects.trunks.update_quotas_on_cluster_change();
         calls.replication.follow_cluster(calls);
         calls.takeover.follow_cluster();
         if calls.cluster.mesh().is_some() {
             calls.invite_forwarder.restart_calls_of_failed_nodes(calls, supervise::now().mono);
         }
         // A standalone node also abandons calls.
-        calls.effects.records.merge_observations(Arc::clone(calls) as _);
+        calls.effects.records.start_merging_orphans(Arc::clone(calls) as _);
         state.registrations.follow_shard_changes();
         state.auth_events.send_new_events(&calls.cluster, &calls.contexts.auth);
         calls.effects.callbacks.send_list_if_due(&calls.cluster);

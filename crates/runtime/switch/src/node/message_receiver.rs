@@ -67,7 +67,7 @@ impl NodeMessageHandler for MeshMessageReceiver {
                 &message.body,
                 reply,
             ),
-            MessageKind::Registration => inside.registrations.receive_message(from, &message.body, reply),
+            MessageKind::Registration => inside.registrations.receive_node_message(from, &message.body, reply),
             MessageKind::Query => {
                 if let (Some(handler), Some(reply)) = (self.handler.get(), reply) {
                     handler.handle_legacy(message.body, reply);
@@ -119,7 +119,7 @@ impl MeshMessageRecipients {
         let sip_sender = &self.calls.effects.sip_sender;
         sip_sender.messages.count_sent(&carried.bytes);
         let flow = Flow { edge: 0, ..carried.flow };
-        self.calls.invite_forwarder.note_sent(&self.calls, &carried.bytes, flow);
+        self.calls.invite_forwarder.note_relayed_response(&self.calls, &carried.bytes, flow);
         // The other node's transaction detects a failure by timing out.
         let _ = sip_sender.send_through_local_socket(carried.bytes, &flow, None);
         true

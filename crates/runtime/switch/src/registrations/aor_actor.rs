@@ -173,7 +173,7 @@ impl AorActorState {
                 distributed::write_epoch(&registrar.cluster, self.aor.name()),
                 now,
             );
-            registrar.contacts.note_missing_standby_copy(self.aor.name());
+            registrar.contacts.queue_aor_for_replication(self.aor.name());
             distributed::notify_edges(registrar, &self.aor, &before);
         }
     }

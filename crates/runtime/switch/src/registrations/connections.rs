@@ -22,7 +22,7 @@ impl AorsByConnection {
         }
     }
 
-    pub(super) fn remove(&self, connection: u64) -> SmallVec<[Arc<str>; 1]> {
+    pub(super) fn take_aors(&self, connection: u64) -> SmallVec<[Arc<str>; 1]> {
         self.0.lock().remove(&connection).unwrap_or_default()
     }
 }

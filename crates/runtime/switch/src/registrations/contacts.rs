@@ -190,7 +190,12 @@ impl RegisteredContacts {
 
     /// The AoRs whose bindings were made with a credential that is no longer valid, according to `holds`. Only every
     /// `of`-th shard is searched, starting at index `share`.
-    pub(super) fn list_revoked(&self, share: usize, of: usize, holds: impl Fn(&str, u32) -> bool) -> Vec<Arc<str>> {
+    pub(super) fn list_aors_with_revoked_credentials(
+        &self,
+        share: usize,
+        of: usize,
+        holds: impl Fn(&str, u32) -> bool,
+    ) -> Vec<Arc<str>> {
         let shards = self.shards.iter().skip(share).step_by(of);
         let of_shard = |rows: &Mutex<Registrar>| {
             let rows = rows.lock();
@@ -201,7 +206,7 @@ impl RegisteredContacts {
     }
 
     /// All AoRs stored on this node.
-    pub(super) fn list_names(&self) -> Vec<Arc<str>> {
+    pub(super) fn list_all_aor_names(&self) -> Vec<Arc<str>> {
         let of_shard =
             |rows: &Mutex<Registrar>| rows.lock().rows().map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>();
         self.shards.iter().flat_map(of_shard).collect()
@@ -218,7 +223,7 @@ impl RegisteredContacts {
     }
 
     /// Queues an AoR for replication to its shard's standby or owner, as soon as that node is reachable.
-    pub(super) fn note_missing_standby_copy(&self, aor: &str) {
+    pub(super) fn queue_aor_for_replication(&self, aor: &str) {
         self.note_missing_replica((None, aor.into()));
     }
 

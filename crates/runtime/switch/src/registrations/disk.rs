@@ -106,7 +106,7 @@ impl RegistrationDiskStore {
         };
         let keys = scan_entries(&opened).map_while(Result::ok).filter_map(|(key, _)| String::from_utf8(key).ok());
         // Collect before locking `noted`, which is also locked while a shard's rows are held.
-        let names: Vec<Arc<str>> = keys.map(Arc::from).chain(contacts.list_names()).collect();
+        let names: Vec<Arc<str>> = keys.map(Arc::from).chain(contacts.list_all_aor_names()).collect();
         self.dirty.lock().names.extend(names);
         *db = Some(opened);
         self.log_result(Ok::<(), Error>(()))
@@ -136,7 +136,7 @@ impl RegistrationDiskStore {
             let kept: Option<StoredAor> = binary::decode(&value);
             let taken = kept.is_some_and(|kept| {
                 let passed = now.wall.0.saturating_sub(kept.written.0);
-                contacts.restore_from_disk(&kept.copies.with_grants_in_rows(), passed, kept.edge, now)
+                contacts.restore_from_disk(&kept.copies.with_credential_hashes_in_rows(), passed, kept.edge, now)
             });
             if !taken {
                 gone.push(Change::Delete(key));

@@ -105,7 +105,7 @@ pub(super) async fn fetch_from_all_nodes(registrar: &Arc<Registrar>, aor: &str) 
         let copies = answer.ok().flatten().and_then(|answer| AorReplicas::decode(&answer));
         let adopted = copies.map(|copies| registrar.contacts.merge_replicas(&copies, supervise::now()));
         if adopted.is_some_and(|news| news.is_ok_and(|news| !news.is_empty())) {
-            registrar.contacts.note_missing_standby_copy(aor);
+            registrar.contacts.queue_aor_for_replication(aor);
         }
     }
 }
@@ -152,14 +152,14 @@ pub(super) fn write_epoch(cluster: &Cluster, aor: &str) -> AorWriteEpoch {
 pub(super) async fn replicate_to_standby(registrar: &Registrar, aor: &str) {
     if !registrar.cluster.may_serve_shard(shard_of(aor), supervise::now().mono) {
         // This node is isolated and another may serve the AoR, so update that node after reconnecting.
-        registrar.contacts.note_missing_standby_copy(aor);
+        registrar.contacts.queue_aor_for_replication(aor);
     }
     let Some(backup) = backup_of(&registrar.cluster, aor) else { return };
     let copies = RegistrationMeshMessage::Copy(registrar.contacts.export_replicas([aor], supervise::now()));
     if registrar.cluster.ask_node(backup, MessageKind::Registration, copies, AOR_REPLICATION_TIMEOUT).await.is_none() {
         tracing::debug!(backup, "registrar: a registration is not replicated to a standby node");
         metrics::counter!("tandem_registrations_unprotected_total").increment(1);
-        registrar.contacts.note_missing_standby_copy(aor);
+        registrar.contacts.queue_aor_for_replication(aor);
     }
 }
 
@@ -189,5 +189,5 @@ pub(super) fn queue_for_standbys(registrar: &Registrar, copies: &AorReplicas, ne
     let is_owned = registrar.cluster.owned_shard_filter();
     let names = copies.iter().map(|(name, ..)| (name, shard_of(name)));
     let passed = names.filter(|(_, shard)| news.contains(shard) && is_owned(*shard));
-    passed.for_each(|(name, _)| registrar.contacts.note_missing_standby_copy(name));
+    passed.for_each(|(name, _)| registrar.contacts.queue_aor_for_replication(name));
 }

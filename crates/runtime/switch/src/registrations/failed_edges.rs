@@ -48,7 +48,7 @@ impl FailedEdges {
 
     /// Gives their grace period to the bindings of supervisor `share` that are about to expire. Call it before each
     /// expiry sweep.
-    pub(super) fn postpone_expiries(&self, registrar: &Registrar, share: usize) {
+    pub(super) fn extend_expiring_bindings(&self, registrar: &Registrar, share: usize) {
         let now = supervise::now();
         self.observe_nodes(registrar, now.mono);
         if share == 0 {
@@ -99,7 +99,7 @@ impl FailedEdges {
     }
 
     /// Extends the binding whose probe has this token, if there is one.
-    pub(super) fn handle_response(&self, registrar: &Registrar, token: u64, status: u16) {
+    pub(super) fn extend_binding_on_probe_response(&self, registrar: &Registrar, token: u64, status: u16) {
         if !EdgeOutages::proves_phone(status) {
             return;
         }
@@ -112,7 +112,7 @@ impl FailedEdges {
             if binding.contact == probe.contact { outages.extension_by_response(now.mono, binding) } else { None }
         };
         if registrar.contacts.extend_bindings(&probe.aor, turn, now, until) && is_owner {
-            registrar.contacts.note_missing_standby_copy(&probe.aor);
+            registrar.contacts.queue_aor_for_replication(&probe.aor);
         }
     }
 }

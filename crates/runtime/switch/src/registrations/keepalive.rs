@@ -1,6 +1,6 @@
-//! Keepalives for phones registered over UDP. A NAT or stateful firewall drops a flow after 30 to 60 s of silence, which
-//! leaves the phone unreachable, also during a call. A REGISTER does not reveal a firewall, so every phone gets them. The
-//! response to an OPTIONS also satisfies NATs that only count outbound traffic (RFC 4787 §4.3).
+//! Keepalives for phones registered over UDP. A NAT or stateful firewall drops a flow after 30 to 60 s of silence,
+//! which leaves the phone unreachable, also during a call. A REGISTER does not reveal a firewall, so every phone gets
+//! them. The response to an OPTIONS also satisfies NATs that only count outbound traffic (RFC 4787 §4.3).
 
 use super::{AOR_SUPERVISOR_COUNT, Registrar, push};
 use crate::cluster::ShardOwner;

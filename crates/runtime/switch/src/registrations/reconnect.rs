@@ -86,7 +86,7 @@ impl ReconnectedPhoneSearch<'_> {
             bindings.iter().filter(|(binding, _)| binding.flow.transport == lost.transport).collect();
         let certain: Vec<_> =
             bindings.iter().filter(|(binding, _)| self.belongs_to_party(binding, &lost) == Some(true)).collect();
-        let new = |way: &Option<Flow>| way.filter(|way| self.is_new(way));
+        let new = |way: &Option<Flow>| way.filter(|way| self.is_untried_flow(way));
         if let Some(way) = certain.iter().find_map(|(_, way)| new(way)) {
             return Some(way);
         }
@@ -101,7 +101,7 @@ impl ReconnectedPhoneSearch<'_> {
         unknown.filter(|(binding, _)| self.resembles_phone(binding, &lost, is_only)).find_map(|(_, way)| new(way))
     }
 
-    fn is_new(&self, way: &Flow) -> bool {
+    fn is_untried_flow(&self, way: &Flow) -> bool {
         if way.transport.is_reliable() {
             let is_same = |tried: &Flow| (tried.edge, tried.connection) == (way.edge, way.connection);
             return way.connection != 0 && !self.tried.iter().any(is_same);

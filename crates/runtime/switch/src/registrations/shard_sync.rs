@@ -51,7 +51,7 @@ impl RegistrationShardSync {
         if work.stop_waiting_for_gone_nodes(&replicated, |node| registrar.cluster.is_up(node), now) || has_changed {
             work.fetched_shards().for_each(|(shard, epoch)| registrar.contacts.mark_shard_fetched(shard, epoch));
         }
-        if work.take_maintenance_turn(now) {
+        if work.start_maintenance_if_due(now) {
             let forgotten =
                 work.shards_to_drop(now, registrar.cluster.holds_lease(now)).take(MAX_SHARDS_PER_AOR_CLEANUP);
             forgotten.for_each(|shard| registrar.contacts.drop_shard(shard, me));

@@ -51,6 +51,12 @@ pub(crate) enum AorSupervisorMessage {
 
 struct AorSupervisor;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct CheckedVersions {
+    table_revision: u64,
+    cluster_version: u64,
+}
+
 struct AorSupervisorState {
     registrar: Arc<Registrar>,
     index: usize,
@@ -58,7 +64,7 @@ struct AorSupervisorState {
     names: FxHashMap<ActorId, Arc<str>>,
     /// The table revision and cluster version when registrations were last checked for removed users and changed
     /// passwords.
-    checked_versions: Option<(u64, u64)>,
+    checked_versions: Option<CheckedVersions>,
     /// The number of expiry sweeps so far.
     round: usize,
 }
@@ -105,7 +111,7 @@ impl Actor for AorSupervisor {
             AorSupervisorMessage::Sweep => {
                 let registrar = &state.registrar;
                 let now = supervise::now();
-                registrar.failed_edges.postpone_expiries(registrar, state.index);
+                registrar.failed_edges.extend_expiring_bindings(registrar, state.index);
                 registrar.contacts.drop_expired(state.index, AOR_SUPERVISOR_COUNT, now, |shard| {
                     registrar.cluster.may_serve_shard(shard, now.mono)
                 });
@@ -158,13 +164,17 @@ impl AorSupervisorState {
         let registrar = &self.registrar;
         let now = supervise::now();
         let view = registrar.contexts.tables.view();
-        let cluster = registrar.cluster.replicated_state().version;
-        if self.checked_versions.replace((view.revision, cluster)) == Some((view.revision, cluster)) {
+        let versions = CheckedVersions {
+            table_revision: view.revision,
+            cluster_version: registrar.cluster.replicated_state().version,
+        };
+        if self.checked_versions.replace(versions) == Some(versions) {
             return;
         }
-        for name in registrar
-            .contacts
-            .list_revoked(self.index, AOR_SUPERVISOR_COUNT, |name, grant| grant::is_still_valid(&view, name, grant))
+        for name in
+            registrar.contacts.list_aors_with_revoked_credentials(self.index, AOR_SUPERVISOR_COUNT, |name, grant| {
+                grant::is_still_valid(&view, name, grant)
+            })
         {
             if !registrar.cluster.may_serve_shard(shard_of(&name), now.mono) {
                 // The owner revokes it; this node checks again if it becomes the owner.
@@ -175,7 +185,7 @@ impl AorSupervisorState {
             aor.retain_grants(&grant::valid_credential_hashes(&view, &name));
             // The row exists already, so there is room for it.
             let _ = registrar.contacts.store_bindings(&aor, distributed::write_epoch(&registrar.cluster, &name), now);
-            registrar.contacts.note_missing_standby_copy(&name);
+            registrar.contacts.queue_aor_for_replication(&name);
             distributed::notify_edges(registrar, &aor, &before);
         }
     }

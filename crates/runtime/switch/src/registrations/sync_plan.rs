@@ -16,11 +16,18 @@ const MOVED_SHARD_AOR_RETENTION: Duration = Duration::from_secs(60);
 /// metrics.
 const MOVED_AOR_CLEANUP_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The inputs from which the shards' roles were computed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct PlacementCheck {
+    cluster_version: u64,
+    /// Just after startup, the node has no ID and so owns no shards.
+    own_node: NodeId,
+}
+
 /// The pending transfers of registrations between this node and others.
 #[derive(Debug)]
 pub(super) struct RegistrationSyncPlan {
-    /// The cluster version and this node's ID at the last check. Just after startup it has no ID and so owns no shards.
-    seen: Option<(u64, NodeId)>,
+    last_check: Option<PlacementCheck>,
     shards: Vec<ShardRole>,
     /// The nodes whose registrations are still to be fetched, each with the shards to fetch.
     pending_fetches: BTreeMap<NodeId, PendingAorFetch>,
@@ -55,7 +62,7 @@ pub(super) struct ReadyAorTransfers {
 impl Default for RegistrationSyncPlan {
     fn default() -> Self {
         Self {
-            seen: None,
+            last_check: None,
             shards: vec![ShardRole::default(); usize::from(SHARD_COUNT)],
             pending_fetches: BTreeMap::new(),
             pending_copies: BTreeMap::new(),
@@ -69,7 +76,8 @@ impl RegistrationSyncPlan {
     /// new owner fetches from all nodes, because if the owner died before the next one had the registrations, only a
     /// former standby may have them.
     pub(super) fn follow_placement(&mut self, cluster: &Cluster, me: NodeId, now: Instant) -> bool {
-        if self.seen.replace((cluster.version, me)) == Some((cluster.version, me)) {
+        let check = PlacementCheck { cluster_version: cluster.version, own_node: me };
+        if self.last_check.replace(check) == Some(check) {
             return false;
         }
         let others: Vec<NodeId> = cluster
@@ -89,7 +97,7 @@ impl RegistrationSyncPlan {
             let epoch = if is_ours(&number) { shard.epoch } else { 0 };
             let has_come = epoch != 0 && epoch != before.epoch;
             if has_come {
-                others.iter().for_each(|node| self.await_shard_from(*node, number, now));
+                others.iter().for_each(|node| self.add_pending_shard_fetch(*node, number, now));
             }
             if let Some(backup) = shard.backup
                 && epoch != 0
@@ -106,7 +114,7 @@ impl RegistrationSyncPlan {
 
     /// Whether it is time to drop the registrations of moved shards and update the metrics again. If so, restarts the
     /// interval.
-    pub(super) fn take_maintenance_turn(&mut self, now: Instant) -> bool {
+    pub(super) fn start_maintenance_if_due(&mut self, now: Instant) -> bool {
         let is_time = now.since(self.last_maintenance) >= MOVED_AOR_CLEANUP_INTERVAL;
         if is_time {
             self.last_maintenance = now;
@@ -114,7 +122,7 @@ impl RegistrationSyncPlan {
         is_time
     }
 
-    fn await_shard_from(&mut self, node: NodeId, shard: u16, now: Instant) {
+    fn add_pending_shard_fetch(&mut self, node: NodeId, shard: u16, now: Instant) {
         let waiting =
             self.pending_fetches.entry(node).or_insert_with(|| PendingAorFetch { since: now, shards: BTreeSet::new() });
         waiting.since = now;

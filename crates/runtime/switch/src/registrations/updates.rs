@@ -48,7 +48,7 @@ impl PendingTextsAndMwi {
     }
 
     /// Removes and returns a user that `is_free` accepts.
-    pub(crate) fn take_free_user(&self, is_free: impl Fn(&Name) -> bool) -> Option<(Name, MwiRecipients)> {
+    pub(crate) fn take_next_idle_user(&self, is_free: impl Fn(&Name) -> bool) -> Option<(Name, MwiRecipients)> {
         let mut due = self.due.lock();
         let user = due.keys().find(|user| is_free(user))?.clone();
         due.remove_entry(&user)

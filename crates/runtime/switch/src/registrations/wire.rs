@@ -75,7 +75,7 @@ impl AorReplicas {
     }
 
     /// Copies the credential hashes, which are sent separately in `grants`, into their rows.
-    pub(super) fn with_grants_in_rows(mut self) -> Self {
+    pub(super) fn with_credential_hashes_in_rows(mut self) -> Self {
         for ((_, row), grant) in self.rows.iter_mut().zip(&self.grants) {
             row.iter_mut().for_each(|row| row.grant = *grant);
         }

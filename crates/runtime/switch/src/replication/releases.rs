@@ -39,10 +39,16 @@ struct ReplicaDeletionTable {
     calls: FxHashMap<CallId, UnconfirmedReplicaDeletion>,
 }
 
+struct ReplicaHolder {
+    node: NodeId,
+    /// The ticket with which it confirms the deletion.
+    ticket: ReplicaDeletionTicket,
+}
+
 #[derive(Default)]
 struct UnconfirmedReplicaDeletion {
     /// The nodes that may still have a checkpoint of the call. Never empty.
-    holders: SmallVec<[(NodeId, ReplicaDeletionTicket); 2]>,
+    holders: SmallVec<[ReplicaHolder; 2]>,
     /// Whether the call's final CDR row is waiting for the `holders` to confirm deleting its checkpoint.
     has_row: bool,
     /// When the first of these deletions was requested.
@@ -61,8 +67,8 @@ impl ReplicaDeletionTable {
             .entry(call)
             .or_insert_with(|| UnconfirmedReplicaDeletion { since: now, ..UnconfirmedReplicaDeletion::default() })
             .holders;
-        holders.retain(|(holder, _)| *holder != node);
-        holders.push((node, self.last));
+        holders.retain(|holder| holder.node != node);
+        holders.push(ReplicaHolder { node, ticket: self.last });
         Some(self.last)
     }
 
@@ -70,7 +76,7 @@ impl ReplicaDeletionTable {
     /// confirmation.
     fn confirm_deletion(&mut self, call: CallId, ticket: ReplicaDeletionTicket) -> bool {
         let Some(unconfirmed) = self.calls.get_mut(&call) else { return false };
-        unconfirmed.holders.retain(|(_, expected)| *expected != ticket);
+        unconfirmed.holders.retain(|holder| holder.ticket != ticket);
         unconfirmed.holders.is_empty() && self.calls.remove(&call).is_some_and(|it| it.has_row)
     }
 
@@ -79,15 +85,17 @@ impl ReplicaDeletionTable {
     fn stop_waiting_for_nodes(&mut self, is_gone: impl Fn(NodeId) -> bool) -> Vec<CallId> {
         let mut free = Vec::new();
         self.calls.retain(|call, unconfirmed| {
-            unconfirmed.holders.retain(|(node, _)| !is_gone(*node));
-            free.extend((unconfirmed.holders.is_empty() && unconfirmed.has_row).then_some(*call));
+            unconfirmed.holders.retain(|holder| !is_gone(holder.node));
+            if unconfirmed.holders.is_empty() && unconfirmed.has_row {
+                free.push(*call);
+            }
             !unconfirmed.holders.is_empty()
         });
         free
     }
 
-    fn watermark(&self, node: NodeId, now: Instant) -> Option<Instant> {
-        let unconfirmed = self.calls.values().filter(|it| it.holders.iter().any(|(holder, _)| *holder == node));
+    fn deletions_confirmed_until(&self, node: NodeId, now: Instant) -> Option<Instant> {
+        let unconfirmed = self.calls.values().filter(|it| it.holders.iter().any(|holder| holder.node == node));
         (self.calls.len() < MAX_UNCONFIRMED_REPLICA_DELETIONS)
             .then(|| unconfirmed.map(|it| it.since).fold(now, Instant::min))
     }
@@ -128,8 +136,13 @@ impl PendingReplicaDeletions {
     }
 
     /// The time before which `node` has confirmed every deletion. `None` if there are too many to track.
-    pub(super) fn watermark(&self, host: &impl ReplicationHost, node: NodeId, now: Instant) -> Option<Instant> {
-        self.lock(host).watermark(node, now)
+    pub(super) fn deletions_confirmed_until(
+        &self,
+        host: &impl ReplicationHost,
+        node: NodeId,
+        now: Instant,
+    ) -> Option<Instant> {
+        self.lock(host).deletions_confirmed_until(node, now)
     }
 
     /// The deletion that `node` has yet to confirm for this call, if any.
@@ -140,7 +153,7 @@ impl PendingReplicaDeletions {
         node: NodeId,
     ) -> Option<ReplicaDeletionTicket> {
         let table = self.lock(host);
-        table.calls.get(&call)?.holders.iter().find(|(holder, _)| *holder == node).map(|(_, ticket)| *ticket)
+        table.calls.get(&call)?.holders.iter().find(|holder| holder.node == node).map(|holder| holder.ticket)
     }
 
     /// Records a confirmed checkpoint deletion, and finalises the call's CDR row if no other confirmation is
@@ -171,7 +184,7 @@ impl PendingReplicaDeletions {
     /// Stops waiting for deletion confirmations from standbys that were fenced (excluded from the cluster) or removed,
     /// unless this node was too. Such standbys discard their checkpoints, and no node accepts one from them until they
     /// have.
-    pub(super) fn follow_fenced_standbys(&self, host: &impl ReplicationHost, peers: &[mesh::Peer]) {
+    pub(super) fn stop_waiting_for_fenced_standbys(&self, host: &impl ReplicationHost, peers: &[mesh::Peer]) {
         let mut table = self.lock(host);
         let replicated = host.cluster().replicated_state();
         // If this node was fenced too, the standby may have taken its calls over before that.
@@ -215,9 +228,9 @@ mod tests {
     fn watermark_stays_at_the_end_of_a_call_until_the_standby_confirms_it() {
         let (mut table, [ticket]) = waiting_for([2]);
         let now = Instant::from_micros(9_000);
-        assert_eq!([2, 3].map(|node| table.watermark(node, now)), [Some(ENDED_AT), Some(now)]);
+        assert_eq!([2, 3].map(|node| table.deletions_confirmed_until(node, now)), [Some(ENDED_AT), Some(now)]);
         table.confirm_deletion(CALL, ticket);
-        assert_eq!(table.watermark(2, now), Some(now));
+        assert_eq!(table.deletions_confirmed_until(2, now), Some(now));
     }
 
     #[test]

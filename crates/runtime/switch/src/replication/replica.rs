@@ -46,8 +46,8 @@ pub(crate) struct CallReplicaTracker {
     /// The holder of the secondary replica.
     second_standby: Option<SecondStandby>,
     /// This node's incarnation (membership period) when it first replicated the call; once that incarnation ends,
-    /// another node may own the call. Only [`Self::assign_to_incarnation`] changes it later. It is kept after the call ends, because a
-    /// standby that misses the end notification may still take the call over.
+    /// another node may own the call. Only [`Self::assign_to_incarnation`] changes it later. It is kept after the call
+    /// ends, because a standby that misses the end notification may still take the call over.
     incarnation: Option<u64>,
     /// Effects are held back until this checkpoint is acknowledged or the deadline passes.
     hold: Option<EffectHold>,
@@ -226,13 +226,13 @@ impl CallReplicaTracker {
     }
 
     /// Until when the call's effects are held back to wait for the standby's acknowledgement.
-    pub(crate) fn held_until(&self) -> Option<Instant> {
+    pub(crate) fn effects_held_until(&self) -> Option<Instant> {
         self.hold.map(|hold| hold.until)
     }
 
     /// Stops holding back the call's effects once the wait for the standby has timed out. Returns whether they proceed
     /// without an acknowledgement.
-    pub(crate) fn stop_waiting(&mut self, now: Instant) -> bool {
+    pub(crate) fn release_effects_if_timed_out(&mut self, now: Instant) -> bool {
         self.hold.take_if(|hold| hold.until <= now).is_some()
     }
 
@@ -285,7 +285,7 @@ impl CallReplicaTracker {
 
     /// Records that a leg has moved to this node after a takeover. Once both have, returns the time since the previous
     /// node last served the call.
-    pub(crate) fn note_leg_moved(&mut self, now: Instant) -> Option<Duration> {
+    pub(crate) fn count_moved_leg_and_measure_outage(&mut self, now: Instant) -> Option<Duration> {
         let timer = self.unconfirmed_takeover.as_mut()?;
         timer.completed_sides += 1;
         let took = now.since(timer.alive);
@@ -297,7 +297,7 @@ impl CallReplicaTracker {
     }
 
     /// Whether the call was taken over and its parties have not yet confirmed that it is still up.
-    pub(crate) const fn is_unconfirmed(&self) -> bool {
+    pub(crate) const fn is_takeover_unconfirmed(&self) -> bool {
         self.unconfirmed_takeover.is_some()
     }
 
@@ -351,20 +351,24 @@ mod tests {
     fn effects_are_released_only_by_the_awaited_ack_or_the_timeout() {
         let mut replica = CallReplicaTracker::default();
         assert_eq!(written(&mut replica, Some((2, 1)), CheckpointKind::Provisional, ms(20)).number, 1);
-        assert_eq!(replica.held_until(), None, "nobody waits for a ringing to be kept");
+        assert_eq!(replica.effects_held_until(), None, "nobody waits for a ringing to be kept");
         assert_eq!(written(&mut replica, Some((2, 1)), CheckpointKind::Answered, ms(21)).number, 2);
         assert!(
             !replica.record_acknowledgement(2, 1) && !replica.record_acknowledgement(3, 2),
             "an older state, and another node"
         );
-        assert_eq!(replica.held_until(), Some(ms(21)));
+        assert_eq!(replica.effects_held_until(), Some(ms(21)));
         assert!(
             replica.record_acknowledgement(2, 2)
-                && replica.held_until().is_none()
+                && replica.effects_held_until().is_none()
                 && replica.pending_sync_for(2) == PendingStandbySync::Alive
         );
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(22));
-        assert!(!replica.stop_waiting(ms(21)) && replica.stop_waiting(ms(22)) && !replica.stop_waiting(ms(23)));
+        assert!(
+            !replica.release_effects_if_timed_out(ms(21))
+                && replica.release_effects_if_timed_out(ms(22))
+                && !replica.release_effects_if_timed_out(ms(23))
+        );
         assert_eq!(replica.pending_sync_for(2), PendingStandbySync::State(3));
         assert!(
             !replica.record_acknowledgement(2, 3) && replica.pending_sync_for(2) == PendingStandbySync::Alive,
@@ -386,7 +390,10 @@ mod tests {
         assert_eq!(replica.resend_urgency(), StandbyUpdateUrgency::Gathered);
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(22));
         send(&mut replica, 3, 1);
-        assert_eq!((replica.resend_urgency(), replica.stop_waiting(ms(22))), (StandbyUpdateUrgency::Awaited, true));
+        assert_eq!(
+            (replica.resend_urgency(), replica.release_effects_if_timed_out(ms(22))),
+            (StandbyUpdateUrgency::Awaited, true)
+        );
         assert_eq!(replica.resend_urgency(), StandbyUpdateUrgency::Gathered, "it has gone without");
     }
 
@@ -411,7 +418,7 @@ mod tests {
     fn without_a_backup_nothing_waits_and_the_next_one_gets_the_state() {
         let mut replica = CallReplicaTracker::default();
         written(&mut replica, None, CheckpointKind::Answered, ms(20));
-        assert!(replica.held_until().is_none() && replica.incarnation().is_none());
+        assert!(replica.effects_held_until().is_none() && replica.incarnation().is_none());
         assert_eq!(replica.pending_sync_for(2), PendingStandbySync::State(1));
         send(&mut replica, 2, 7);
         replica.record_acknowledgement(2, 1);

@@ -10,7 +10,8 @@ use std::time::Duration;
 const CHECKPOINT_ACK_MARGIN: Duration = Duration::from_millis(10);
 /// The minimum time that a SIP message waits for the standby to confirm the call's checkpoint before it is sent anyway.
 const MIN_CHECKPOINT_ACK_TIMEOUT: Duration = Duration::from_millis(20);
-/// The maximum. Packet loss inflates the measured round trip, and after 500 ms a party retransmits (RFC 3261 §17.1.1.1).
+/// The maximum. Packet loss inflates the measured round trip, and after 500 ms a party retransmits (RFC 3261
+/// §17.1.1.1).
 const MAX_CHECKPOINT_ACK_TIMEOUT: Duration = Duration::from_millis(400);
 /// The number of other nodes that this node's site must have before calls get a second replica within the site. The
 /// site can then lose one node and keep operating.

@@ -173,7 +173,7 @@ impl ReplicaStore {
 
     /// Whether this node is responsible for handing on any call of the node incarnation `incarnation`: it holds the
     /// call's primary replica, or a secondary one while the node with the primary `is_gone`.
-    pub(crate) fn is_responsible_for(&self, incarnation: NodeIncarnation, is_gone: impl Fn(NodeId) -> bool) -> bool {
+    pub(crate) fn must_offer_calls_of(&self, incarnation: NodeIncarnation, is_gone: impl Fn(NodeId) -> bool) -> bool {
         let inside = self.inner.lock();
         inside
             .incarnations
@@ -184,19 +184,19 @@ impl ReplicaStore {
     /// Whether calls of failed nodes may be about to be taken over here or handed from here to their new owners.
     /// Ignores calls that could not be handed over within [`MAX_QUOTA_REALLOCATION_DELAY`], and those whose primary
     /// replica is elsewhere.
-    pub(crate) fn is_handing_on_calls(&self, cluster: &Cluster, now: Instant) -> bool {
+    pub(crate) fn has_pending_takeovers(&self, cluster: &Cluster, now: Instant) -> bool {
         let replicated = cluster.replicated_state();
         let is_gone = |node| !cluster.is_up(node);
         let incarnations =
             self.stored_incarnations().into_iter().filter(|incarnation| incarnation.is_over(&replicated));
         let incarnations: Vec<NodeIncarnation> =
-            incarnations.filter(|incarnation| self.is_responsible_for(*incarnation, is_gone)).collect();
-        self.waits_for(&incarnations, now)
+            incarnations.filter(|incarnation| self.must_offer_calls_of(*incarnation, is_gone)).collect();
+        self.has_recently_ended_incarnation(&incarnations, now)
     }
 
     /// Whether any of these ended node incarnations was first seen to have ended less than
     /// `MAX_QUOTA_REALLOCATION_DELAY` ago, so that its calls may still be in the middle of a takeover.
-    fn waits_for(&self, incarnations: &[NodeIncarnation], now: Instant) -> bool {
+    fn has_recently_ended_incarnation(&self, incarnations: &[NodeIncarnation], now: Instant) -> bool {
         let mut over = self.ended_incarnations.lock();
         over.retain(|incarnation, _| incarnations.contains(incarnation));
         for incarnation in incarnations {
@@ -415,10 +415,19 @@ mod tests {
         let store = ReplicaStore::default();
         let other = NodeIncarnation { node: 3, ..INCARNATION };
         let late = NodeIncarnation { node: 4, ..INCARNATION };
-        assert!(store.waits_for(&[INCARNATION, other], at(0)) && store.waits_for(&[INCARNATION, other], at(2_999)));
-        assert!(!store.waits_for(&[INCARNATION, other], at(3_000)), "none begins when the one before it is done");
-        assert!(store.waits_for(&[INCARNATION, other, late], at(3_100)), "one that ends later has a time of its own");
-        assert!(!store.waits_for(&[], at(3_200)));
+        assert!(
+            store.has_recently_ended_incarnation(&[INCARNATION, other], at(0))
+                && store.has_recently_ended_incarnation(&[INCARNATION, other], at(2_999))
+        );
+        assert!(
+            !store.has_recently_ended_incarnation(&[INCARNATION, other], at(3_000)),
+            "none begins when the one before it is done"
+        );
+        assert!(
+            store.has_recently_ended_incarnation(&[INCARNATION, other, late], at(3_100)),
+            "one that ends later has a time of its own"
+        );
+        assert!(!store.has_recently_ended_incarnation(&[], at(3_200)));
     }
 
     #[test]

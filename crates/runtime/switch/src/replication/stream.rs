@@ -75,6 +75,18 @@ pub(super) struct CheckpointStream {
     waits: metrics::Histogram,
 }
 
+struct DeferredUpdate {
+    call: CallId,
+    due: Instant,
+}
+
+#[derive(Clone, Copy)]
+struct PendingWatermark {
+    watermark: Instant,
+    /// When it is sent even without updates.
+    due: Instant,
+}
+
 #[derive(Default)]
 struct StandbyUpdateQueue {
     items: FxHashMap<CallId, QueuedStandbyUpdate>,
@@ -84,13 +96,13 @@ struct StandbyUpdateQueue {
     urgent_due: Option<Instant>,
     /// The calls whose queued updates are not urgent, with their due times. Entries that have since been sent or become
     /// urgent are skipped.
-    deferred: VecDeque<(CallId, Instant)>,
+    deferred: VecDeque<DeferredUpdate>,
     /// When the last batch was sent.
     last_batch_at: Option<Instant>,
     /// When the latest update was queued.
     updated: Instant,
-    /// The watermark for the next batch, and when it is sent even without updates.
-    watermark: Option<(Instant, Instant)>,
+    /// The watermark for the next batch.
+    watermark: Option<PendingWatermark>,
 }
 
 /// The queued update for one call.
@@ -196,7 +208,7 @@ impl CheckpointStream {
             }
             (Some((StandbyUpdateUrgency::Gathered, _)), StandbyUpdateUrgency::Gathered) => {}
             (None, StandbyUpdateUrgency::Gathered) => {
-                waiting.deferred.push_back((call, item.since + CHECKPOINT_BATCH_DELAY))
+                waiting.deferred.push_back(DeferredUpdate { call, due: item.since + CHECKPOINT_BATCH_DELAY })
             }
         }
         waiting.updated = waiting.updated.max(item.since);
@@ -217,13 +229,13 @@ impl CheckpointStream {
             if waiting.next_batch_due().is_none() {
                 self.wake.notify_one();
             }
-            waiting.watermark =
-                Some((watermark, waiting.watermark.map_or(now + CHECKPOINT_BATCH_DELAY, |(_, due)| due)));
+            let due = waiting.watermark.map_or(now + CHECKPOINT_BATCH_DELAY, |pending| pending.due);
+            waiting.watermark = Some(PendingWatermark { watermark, due });
         }
     }
 
     fn take_watermark(&self) -> Option<Instant> {
-        self.queue.lock().watermark.take().map(|(watermark, _)| watermark)
+        self.queue.lock().watermark.take().map(|pending| pending.watermark)
     }
 
     /// When the next batch is due, or `None` if the queue is empty.
@@ -251,8 +263,8 @@ impl CheckpointStream {
             waiting.urgent_due = None;
         }
         while has_room
-            && let Some((call, _)) =
-                waiting.deferred.pop_front_if(|(_, due)| takes_all || *due <= now + CHECKPOINT_BATCH_DELAY / 2)
+            && let Some(DeferredUpdate { call, .. }) =
+                waiting.deferred.pop_front_if(|update| takes_all || update.due <= now + CHECKPOINT_BATCH_DELAY / 2)
         {
             has_room = waiting.items.remove(&call).is_none_or(|item| add(call, item));
         }
@@ -270,7 +282,7 @@ impl CheckpointStream {
 
 impl StandbyUpdateQueue {
     fn next_batch_due(&self) -> Option<Instant> {
-        [self.urgent_due, self.deferred.front().map(|(_, due)| *due), self.watermark.map(|(_, due)| due)]
+        [self.urgent_due, self.deferred.front().map(|update| update.due), self.watermark.map(|pending| pending.due)]
             .into_iter()
             .flatten()
             .min()

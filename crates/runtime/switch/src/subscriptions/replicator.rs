@@ -140,7 +140,7 @@ mod tests {
     /// Sends a NOTIFY that gets `code`, and returns its CSeq.
     fn notify(table: &mut SubscriptionTable, code: Option<u16>) -> u32 {
         let notification = table.begin_notify(7, NotifyState::Dialog(None), NOW).unwrap();
-        table.end_notify(7, code, NOW);
+        table.handle_notify_result(7, code, NOW);
         let flow = notification.flow;
         Message::parse(notification.write_request(&flow, "h", "z9hG4bK2")).unwrap().cseq().unwrap().number
     }

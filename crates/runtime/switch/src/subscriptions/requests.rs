@@ -70,11 +70,11 @@ fn parse_body<T>(
 
 impl Subscriptions {
     /// Whether a NOTIFY outside a dialog reports on a mailbox.
-    pub(crate) fn is_mwi(request: &Message) -> bool {
+    pub(crate) fn is_mwi_notify(request: &Message) -> bool {
         request.get(Name::Event).and_then(EventPackage::from_event_header) == Some(EventPackage::MessageSummary)
     }
 
-    /// Answers a SUBSCRIBE, a PUBLISH, or a NOTIFY that [`Self::is_mwi`].
+    /// Answers a SUBSCRIBE, a PUBLISH, or a NOTIFY that [`Self::is_mwi_notify`].
     pub(crate) fn handle_request(&self, request: &Message, flow: Flow) {
         let tables = &self.calls.contexts.tables;
         let package = request.get(Name::Event).and_then(EventPackage::from_event_header);
@@ -120,7 +120,8 @@ impl Subscriptions {
             .ok_or_else(|| build_refusal(request, status::NOT_FOUND, "Not Found"))?;
         let mut table = self.table.lock();
         // After a lost response, the phone still expects a single dialog.
-        let is_repeated = |record: &SubscriptionRecord| record.subscription().is_some_and(|it| it.is_begun_by(request));
+        let is_repeated =
+            |record: &SubscriptionRecord| record.subscription().is_some_and(|it| it.is_initial_subscribe(request));
         if let Some((_, record)) = table.records_of_user(&subscriber.name).find(|(_, record)| is_repeated(record)) {
             self.send_200(record, request, &flow);
             return Ok(());

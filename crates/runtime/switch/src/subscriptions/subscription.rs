@@ -109,7 +109,7 @@ impl Subscription {
     }
 
     /// Whether this SUBSCRIBE without a To tag is the one that created the subscription.
-    pub(super) fn is_begun_by(&self, request: &Message) -> bool {
+    pub(super) fn is_initial_subscribe(&self, request: &Message) -> bool {
         request.cseq().map(|cseq| cseq.number) == self.dialog.remote_seq()
             && request.call_id() == self.dialog.call_id()
             && request.from_tag().unwrap_or_default() == self.dialog.remote_tag()
@@ -135,7 +135,7 @@ impl Subscription {
     }
 
     /// Whether to send a NOTIFY now. Only one is sent at a time, so that they arrive in order.
-    pub(super) fn is_due(&self, state: &NotifyState, has_expired: bool) -> bool {
+    pub(super) fn is_notify_due(&self, state: &NotifyState, has_expired: bool) -> bool {
         self.notifier.as_ref().is_some_and(|it| !it.is_sending && (has_expired || it.reported.as_ref() != Some(state)))
     }
 
@@ -168,7 +168,7 @@ impl Subscription {
 
     /// Handles the final status of a NOTIFY, or its timeout. Returns whether that ends the subscription (RFC 6665
     /// §4.2.2).
-    pub(super) fn end_notify(&mut self, code: Option<u16>) -> bool {
+    pub(super) fn handle_notify_result(&mut self, code: Option<u16>) -> bool {
         let Some(notifier) = &mut self.notifier else { return false };
         notifier.is_sending = false;
         match code {

@@ -64,10 +64,16 @@ impl SubscriptionRecord {
     }
 }
 
+struct VersionedRecord {
+    /// The number of the table's change that last modified the record.
+    last_change: u64,
+    record: SubscriptionRecord,
+}
+
 #[derive(Default)]
 pub(super) struct SubscriptionTable {
-    /// By ID, each with the number of its last change.
-    records: FxHashMap<u64, (u64, SubscriptionRecord)>,
+    /// By ID.
+    records: FxHashMap<u64, VersionedRecord>,
     by_owner: FxHashMap<Name, Vec<u64>>,
     by_change: BTreeMap<u64, u64>,
     changes: u64,
@@ -81,7 +87,7 @@ impl SubscriptionTable {
     }
 
     pub(super) fn get(&self, id: u64) -> Option<&SubscriptionRecord> {
-        self.records.get(&id).map(|(_, record)| record)
+        self.records.get(&id).map(|entry| &entry.record)
     }
 
     /// A user's records with their IDs, including those that have just ended.
@@ -94,7 +100,10 @@ impl SubscriptionTable {
 
     /// The subscriptions whose NOTIFYs this node sends.
     pub(super) fn served_subscriptions(&self) -> impl Iterator<Item = (u64, &SubscriptionRecord, &Subscription)> {
-        let all = self.records.iter().filter_map(|(id, (_, record))| Some((*id, record, record.subscription()?)));
+        let all = self
+            .records
+            .iter()
+            .filter_map(|(id, VersionedRecord { record, .. })| Some((*id, record, record.subscription()?)));
         all.filter(|(.., subscription)| subscription.notifier.is_some())
     }
 
@@ -129,13 +138,17 @@ impl SubscriptionTable {
     pub(super) fn merge_record(&mut self, id: u64, record: SubscriptionRecord) -> bool {
         let is_full = self.records.len() >= MAX_SUBSCRIPTION_RECORDS;
         match self.records.get_mut(&id) {
-            Some((_, known)) if (known.generation, known.holder) >= (record.generation, record.holder) => return true,
-            Some((_, known)) => *known = record,
+            Some(VersionedRecord { record: known, .. })
+                if (known.generation, known.holder) >= (record.generation, record.holder) =>
+            {
+                return true;
+            }
+            Some(VersionedRecord { record: known, .. }) => *known = record,
             None if is_full => return false,
             None => {
                 let ids = self.by_owner.entry(record.owner.clone()).or_default();
                 ids.insert(if record.subscription().is_some() { ids.len() } else { 0 }, id);
-                self.records.insert(id, (0, record));
+                self.records.insert(id, VersionedRecord { last_change: 0, record });
             }
         }
         self.mark_changed(id);
@@ -148,7 +161,7 @@ impl SubscriptionTable {
         id: u64,
         change: impl FnOnce(&mut SubscriptionRecord) -> Option<T>,
     ) -> Option<T> {
-        let (_, record) = self.records.get_mut(&id)?;
+        let record = &mut self.records.get_mut(&id)?.record;
         let replicated =
             |it: &SubscriptionRecord| (it.holder, it.until, it.subscription().map(|it| it.dialog.ceiling()));
         let before = replicated(record);
@@ -161,9 +174,9 @@ impl SubscriptionTable {
     }
 
     fn mark_changed(&mut self, id: u64) {
-        let Some((change, _)) = self.records.get_mut(&id) else { return };
+        let Some(entry) = self.records.get_mut(&id) else { return };
         self.changes += 1;
-        self.by_change.remove(&std::mem::replace(change, self.changes));
+        self.by_change.remove(&std::mem::replace(&mut entry.last_change, self.changes));
         self.by_change.insert(self.changes, id);
     }
 
@@ -178,13 +191,15 @@ impl SubscriptionTable {
         })
     }
 
-    pub(super) fn end_notify(&mut self, id: u64, code: Option<u16>, now: Instant) {
-        self.update_record(id, |record| record.subscription_mut()?.end_notify(code).then(|| record.until = now));
+    pub(super) fn handle_notify_result(&mut self, id: u64, code: Option<u16>, now: Instant) {
+        self.update_record(id, |record| {
+            record.subscription_mut()?.handle_notify_result(code).then(|| record.until = now)
+        });
     }
 
     /// Stops serving all subscriptions, until [`Self::expire_and_take_over`] takes them over.
     pub(super) fn stop_serving_all(&mut self) {
-        self.records.values_mut().filter_map(|(_, it)| it.subscription_mut()).for_each(|it| it.notifier = None);
+        self.records.values_mut().filter_map(|entry| entry.record.subscription_mut()).for_each(|it| it.notifier = None);
     }
 
     /// Drops the records that ended long ago, and takes over the subscriptions that `is_orphan` selects.
@@ -195,14 +210,14 @@ impl SubscriptionTable {
     ) {
         let mut orphans = Vec::new();
         self.held = 0;
-        self.records.retain(|id, (change, record)| {
+        self.records.retain(|id, VersionedRecord { last_change, record }| {
             if now.since(record.until) < SUBSCRIPTION_TOMBSTONE_TTL {
                 let is_copy = now < record.until && record.subscription().is_some_and(|it| it.notifier.is_none());
                 orphans.extend((is_copy && is_orphan(record)).then_some(*id));
                 self.held += usize::from(record.holder == me);
                 return true;
             }
-            self.by_change.remove(change);
+            self.by_change.remove(last_change);
             let mut ids = self.by_owner.remove(&record.owner).unwrap_or_default();
             ids.retain(|other| other != id);
             self.by_owner.extend((!ids.is_empty()).then(|| (record.owner.clone(), ids)));

@@ -25,7 +25,7 @@ const MAX_PARALLEL_TEXT_MWI_DELIVERIES: usize = 1_000;
 const TEXT_MWI_DELIVERY_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 impl Subscriptions {
-    pub(super) async fn update_phones(self: &Arc<Self>) -> String {
+    pub(super) async fn run_text_and_mwi_delivery(self: &Arc<Self>) -> String {
         let tables = &self.calls.contexts.tables;
         let updates = &self.calls.effects.registrar.updates;
         let mut notices = tables.notices();
@@ -37,11 +37,11 @@ impl Subscriptions {
         let mut retry_at = Some(Instant::now() + TEXT_MWI_DELIVERY_RETRY_DELAY);
         loop {
             while busy.len() < MAX_PARALLEL_TEXT_MWI_DELIVERIES
-                && let Some((user, mwi)) = updates.take_free_user(|user| !busy.contains(user))
+                && let Some((user, mwi)) = updates.take_next_idle_user(|user| !busy.contains(user))
             {
                 busy.insert(user.clone());
                 let this = Arc::clone(self);
-                running.spawn(async move { (this.update_user(&user, mwi).await, user) });
+                running.spawn(async move { (this.deliver_texts_and_mwi(&user, mwi).await, user) });
             }
             let mut needs_retry = false;
             tokio::select! {
@@ -49,7 +49,7 @@ impl Subscriptions {
                 () = tokio::time::sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {
                     retry_at = None;
                     failed.drain().for_each(|(user, mwi)| updates.add_user(user, mwi));
-                    self.check_new_shards(&mut checked).await;
+                    self.queue_deliveries_for_new_shards(&mut checked).await;
                 }
                 notice = notices.recv() => match notice {
                     Ok(PhoneUpdateNotice::Text(user)) => updates.add_user(user, MwiRecipients::None),
@@ -72,7 +72,7 @@ impl Subscriptions {
     }
 
     /// Checks the users of each of this node's shards whose epoch is not in `checked`.
-    async fn check_new_shards(&self, checked: &mut FxHashMap<u16, u32>) {
+    async fn queue_deliveries_for_new_shards(&self, checked: &mut FxHashMap<u16, u32>) {
         let tables = &self.calls.contexts.tables;
         let replicated = self.calls.cluster.replicated_state();
         let mut new = FxHashSet::default();
@@ -96,7 +96,7 @@ impl Subscriptions {
     }
 
     /// Updates a user's phones, and returns what has to be tried again.
-    async fn update_user(&self, name: &str, mwi: MwiRecipients) -> Option<MwiRecipients> {
+    async fn deliver_texts_and_mwi(&self, name: &str, mwi: MwiRecipients) -> Option<MwiRecipients> {
         let tables = &self.calls.contexts.tables;
         let cluster = &self.calls.cluster;
         let user = Arc::clone(tables.view().user(name)?);
@@ -109,12 +109,17 @@ impl Subscriptions {
         let hops = registrations::find_next_hops(&self.calls.effects.registrar, &aor).await;
         if mwi != MwiRecipients::None {
             let is_due = |flow: Flow| {
-                [MwiRecipients::All, MwiRecipients::At(flow.remote)].contains(&mwi) && !self.has_mwi(name, &flow)
+                [MwiRecipients::All, MwiRecipients::At(flow.remote)].contains(&mwi)
+                    && !self.has_mwi_subscription(name, &flow)
             };
             let phones: Vec<NextHop> = hops.iter().filter(|hop| hop.flow.is_some_and(is_due)).cloned().collect();
             let body = mailbox_summary(tables, name).unwrap_or_default().to_string();
-            let mut sent =
-                self.notify_each(&user, &phones, "message-summary", Some((MwiSummary::CONTENT_TYPE, body.as_bytes())));
+            let mut sent = self.spawn_unsolicited_notifies(
+                &user,
+                &phones,
+                "message-summary",
+                Some((MwiSummary::CONTENT_TYPE, body.as_bytes())),
+            );
             // A binding that is dead must not delay the other phones' next update.
             sent.join_next().await;
             sent.detach_all();
@@ -123,7 +128,7 @@ impl Subscriptions {
     }
 
     /// Whether the phone at the end of a flow has subscribed to its own mailbox.
-    fn has_mwi(&self, user: &str, flow: &Flow) -> bool {
+    fn has_mwi_subscription(&self, user: &str, flow: &Flow) -> bool {
         let table = self.table.lock();
         let now = supervise::now().mono;
         let mut active = table
@@ -134,13 +139,13 @@ impl Subscriptions {
     }
 
     /// Sends a NOTIFY outside any dialog to all of a user's phones, and returns how many have accepted it.
-    pub(crate) async fn notify_phones(&self, user: &User, event: &str, body: Option<(&str, &[u8])>) -> usize {
+    pub(crate) async fn send_unsolicited_notify(&self, user: &User, event: &str, body: Option<(&str, &[u8])>) -> usize {
         let hops = registrations::find_next_hops(&self.calls.effects.registrar, &user_aor(user)).await;
-        let codes = self.notify_each(user, &hops, event, body).join_all().await;
+        let codes = self.spawn_unsolicited_notifies(user, &hops, event, body).join_all().await;
         codes.into_iter().filter(|code| matches!(code, Some(200..300))).count()
     }
 
-    fn notify_each(
+    fn spawn_unsolicited_notifies(
         &self,
         user: &User,
         hops: &[NextHop],

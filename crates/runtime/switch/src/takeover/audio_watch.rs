@@ -33,7 +33,7 @@ struct SuspectedPartition {
 
 impl Takeover {
     /// Notes that a call has begun to wait for reports.
-    pub(crate) fn start_audio_watch(&self) {
+    pub(crate) fn mark_audio_watch_due(&self) {
         self.audio.is_due.store(true, Ordering::Release);
     }
 
@@ -49,7 +49,7 @@ impl Takeover {
     }
 
     pub(super) fn start_audio_watch_if_needed(self: &Arc<Self>, now: Instant) {
-        let silent_nodes = self.silent_nodes.count_unexplained();
+        let silent_nodes = self.silent_nodes.count_possibly_running_nodes();
         let mut partition = self.audio.partition.lock();
         if silent_nodes > partition.silent_nodes {
             partition.until = now + PARTITION_AUDIO_WATCH_PERIOD;
@@ -75,8 +75,8 @@ impl Takeover {
         let mut calls = self.calls.list_calls();
         calls.retain(|(_, call)| {
             watches_all
-                || call.slot.is_in_doubt(self.cluster.incarnation())
-                || call.slot.lock_for_turn().call().is_some_and(::call::Call::watches_audio)
+                || call.slot.may_have_been_taken_over(self.cluster.incarnation())
+                || call.slot.lock_for_turn().call().is_some_and(::call::Call::needs_silence_reports)
         });
         let sessions = Vec::from_iter(calls.into_iter().filter_map(|(_, call)| call.slot.relay_session()));
         for batch in sessions.chunks(AUDIO_WATCH_REQUESTS_PER_BATCH) {

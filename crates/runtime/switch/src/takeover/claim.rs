@@ -58,9 +58,9 @@ impl Takeover {
             return OfferOutcome::Refused;
         }
         let newer = self.replicas.find_newer_replica(former, id, entry);
-        let outcome = self.examine_offer(former, id, newer.as_ref().unwrap_or(entry));
+        let outcome = self.decide_and_apply_offer(former, id, newer.as_ref().unwrap_or(entry));
         if is_substitute && outcome == OfferOutcome::Taken {
-            self.cluster.reachability.add_guest_call(id);
+            self.cluster.reachability.add_foreign_shard_call(id);
             metrics::counter!("tandem_calls_redirected_total", "stage" => "takeover").increment(1);
         }
         outcome
@@ -79,14 +79,22 @@ impl Takeover {
         }
         // A call that has left the directory without being abandoned has ended here.
         let records = &self.effects.records;
-        if records.is_deferred(id) || records.has_taken_over_in_this_process(id) || records.has_published(id) {
+        if records.has_deferred_final_row(id)
+            || records.has_taken_over_in_this_process(id)
+            || records.has_written_final_row(id)
+        {
             State::Finished
         } else {
             State::Absent
         }
     }
 
-    fn examine_offer(self: &Arc<Self>, sender: NodeIncarnation, id: CallId, entry: &ReplicaEntry) -> OfferOutcome {
+    fn decide_and_apply_offer(
+        self: &Arc<Self>,
+        sender: NodeIncarnation,
+        id: CallId,
+        entry: &ReplicaEntry,
+    ) -> OfferOutcome {
         let now = supervise::now();
         let call = match self.contexts.restore_call(&entry.checkpoint_bytes(), now.mono.since(entry.written), now) {
             Ok(call) => Box::new(call),
@@ -97,7 +105,10 @@ impl Takeover {
             }
         };
         // This node has answered the call before its restart, with a callee that the checkpoint lacks.
-        if !call.is_answered() && !call.caller_has_dialog() && self.effects.records.waiting_duration_ms(id) > Some(0) {
+        if !call.is_answered()
+            && !call.caller_has_dialog()
+            && self.effects.records.duration_ms_of_undecided_call(id) > Some(0)
+        {
             return OfferOutcome::Ignored;
         }
         let former = entry.awaited_former_node().unwrap_or(sender);
@@ -121,14 +132,14 @@ impl Takeover {
         if let Some(invite) = call.pending_caller_invite() {
             self.invites.insert(invite);
         }
-        let has_unasked_owner = self.has_unasked_owner(sender, id);
+        let has_unasked_owner = self.may_have_unreachable_owner(sender, id);
         let was_postponed_elsewhere = entry.awaited_former_node().is_some();
         let origin = TakeoverOrigin { former, entry: entry.clone(), has_unasked_owner, was_postponed_elsewhere };
         if action == Some(Action::TakeOver) {
             let slot = self.create_slot(&call, state);
             self.enqueue_takeover(origin, RestoredCall { call, slot, messages: Vec::new(), since: now.mono });
         } else if action == Some(Action::EndParties) {
-            self.end_parties(*call, entry.alive);
+            self.end_call_without_takeover(*call, entry.alive);
         } else if state.is_postponed() {
             self.postpone_takeover(origin, call, state, awaited);
         }
@@ -141,7 +152,7 @@ impl Takeover {
     }
 
     /// Whether a node that is down may have taken the call over from `sender`, and have written its final CDR.
-    fn has_unasked_owner(&self, sender: NodeIncarnation, id: CallId) -> bool {
+    fn may_have_unreachable_owner(&self, sender: NodeIncarnation, id: CallId) -> bool {
         let replicated = self.cluster.replicated_state();
         let owners = self.describe_failed_node(sender).interim_owners(id.epoch, replicated.shard(id.shard));
         sender.is_over(&replicated)
@@ -171,7 +182,7 @@ impl Takeover {
         node: FormerNode,
         call: &Call,
     ) -> Vec<PartyToReachOnTakeover> {
-        let mut parties = call.remote_parties(&self.contexts.locals);
+        let mut parties = call.parties_to_reach_on_takeover(&self.contexts.locals);
         parties.retain(|party| {
             let has_live_edge =
                 ![0, former.node].contains(&party.flow.edge) && self.cluster.usable_flow(party.flow).is_some();

@@ -32,11 +32,11 @@ impl Takeover {
         let records = &self.effects.records;
         let mut calls = Vec::new();
         for teardown in records.take_teardowns() {
-            match self.restore_teardown(&teardown, false) {
+            match self.restore_call_for_teardown(&teardown, false) {
                 Ok((call, invite)) => {
                     // Its INVITE may still be retransmitted before it is its turn.
                     invite.iter().for_each(|invite| self.invites.insert(invite));
-                    let takeovers = records.waiting_takeovers(call.id()).unwrap_or(0);
+                    let takeovers = records.takeover_count_of_undecided_call(call.id()).unwrap_or(0);
                     calls.push(CrashedCall { id: call.id(), takeovers, teardown });
                 }
                 Err(error) => {
@@ -55,14 +55,15 @@ impl Takeover {
         supervise::spawn(async move {
             while !calls.is_empty() {
                 // After a panic, the remaining teardowns stay on disk for the next start.
-                calls = supervise::catch_panic("takeover", takeover.end_located_calls(calls)).await.unwrap_or_default();
+                calls =
+                    supervise::catch_panic("takeover", takeover.resolve_crashed_calls(calls)).await.unwrap_or_default();
                 tokio::time::sleep(CRASHED_CALL_LOCATE_INTERVAL).await;
             }
         });
     }
 
     /// Returns the calls whose fate is not known yet.
-    async fn end_located_calls(&self, calls: Vec<CrashedCall>) -> Vec<CrashedCall> {
+    async fn resolve_crashed_calls(&self, calls: Vec<CrashedCall>) -> Vec<CrashedCall> {
         let mut locations = Vec::new();
         if self.cluster.quota_member_count() == 1 {
             locations.resize(calls.len(), Location::Unclaimed);
@@ -85,7 +86,7 @@ impl Takeover {
             }
             if transition.action == Some(Action::TearDown) && self.calls.find_call(crashed.id).is_none() {
                 self.start_teardown(&crashed);
-            } else if let Ok((mut call, _)) = self.restore_teardown(&crashed.teardown, false) {
+            } else if let Ok((mut call, _)) = self.restore_call_for_teardown(&crashed.teardown, false) {
                 let teardowns =
                     std::iter::from_fn(|| call.poll_effect()).filter_map(StoredTeardown::from_effect).collect();
                 self.store_teardowns(crashed.id, crashed.takeovers, teardowns);
@@ -99,14 +100,18 @@ impl Takeover {
     fn start_teardown(&self, crashed: &CrashedCall) {
         // The other nodes may have forgotten a takeover, so only the parties can tell whether there was one.
         let may_have_ended = self.cluster.quota_member_count() > 1;
-        let Ok((call, invite)) = self.restore_teardown(&crashed.teardown, may_have_ended) else { return };
+        let Ok((call, invite)) = self.restore_call_for_teardown(&crashed.teardown, may_have_ended) else { return };
         let slot = Arc::new(CallSlot::new(invite.and_then(|invite| self.calls.invite_key(&invite))));
         if !self.calls.start_call(crashed.id, slot, Box::new(call), supervise::now().mono) {
             count_takeover("refused");
         }
     }
 
-    fn restore_teardown(&self, teardown: &[u8], may_have_ended: bool) -> Result<(Call, Option<Bytes>), ::call::Error> {
-        self.contexts.with_context(|cx| Call::tear_down(teardown, may_have_ended, cx, supervise::now()))
+    fn restore_call_for_teardown(
+        &self,
+        teardown: &[u8],
+        may_have_ended: bool,
+    ) -> Result<(Call, Option<Bytes>), ::call::Error> {
+        self.contexts.with_context(|cx| Call::from_teardown_record(teardown, may_have_ended, cx, supervise::now()))
     }
 }

@@ -65,12 +65,12 @@ struct PackedCall {
 
 impl Takeover {
     /// Moves the remaining calls without asking their parties, because this node is about to stop.
-    pub(crate) fn hurry_drain(&self) {
+    pub(crate) fn skip_party_probes_in_drain(&self) {
         self.drain.is_urgent.store(true, Ordering::Relaxed);
     }
 
     /// Starts a pass over the calls if this node is draining.
-    pub(super) fn follow_drain(self: &Arc<Self>) {
+    pub(super) fn start_drain_pass_if_draining(self: &Arc<Self>) {
         let is_draining = self.is_draining();
         let was_draining = self.drain.is_active.swap(is_draining, Ordering::Relaxed);
         if was_draining && !is_draining {
@@ -194,7 +194,7 @@ impl Takeover {
         let turn = call.slot.lock_for_turn();
         let call = turn.call()?;
         let may_move = transition.action == Some(Action::ProbeParties) && call.is_ready_to_move();
-        may_move.then(|| call.remote_parties(&self.contexts.locals))
+        may_move.then(|| call.parties_to_reach_on_takeover(&self.contexts.locals))
     }
 
     /// Probes a party over the flow of its call, unless that is under way or has just been done.
@@ -232,15 +232,15 @@ impl Takeover {
             let mut input = input_for_reply(refused.as_deref(), id);
             let transition = call.slot.ownership().next(input, self.lease());
             if transition.is_some_and(|transition| transition.action == Some(Action::AskMembers)) {
-                input = self.find_outcome_of_offer(id).await;
+                input = self.poll_until_offer_outcome_known(id).await;
             }
             send_input(&call, input);
         }
     }
 
-    /// Asks all nodes until it is certain whether a call was taken over. It stays mute meanwhile, so that two nodes never
-    /// serve it.
-    async fn find_outcome_of_offer(&self, id: CallId) -> Input {
+    /// Asks all nodes until it is certain whether a call was taken over. It stays mute meanwhile, so that two nodes
+    /// never serve it.
+    async fn poll_until_offer_outcome_known(&self, id: CallId) -> Input {
         // A call may move from a node that is asked later to one that was asked before, so two rounds must miss it.
         let mut empty_rounds = 0;
         while empty_rounds < 2 {

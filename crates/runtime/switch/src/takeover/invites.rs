@@ -40,12 +40,19 @@ struct DuplicateInviteFilterState {
     held: Option<Vec<ForwardedSipMessage>>,
 }
 
+#[derive(Clone, Copy)]
+struct ForwardedInviteArrival {
+    at: Instant,
+    key: InviteKey,
+    hash: u64,
+}
+
 /// The INVITEs that must not start a call on this node.
 #[derive(Default)]
 pub(crate) struct DuplicateInviteFilter {
     state: Mutex<DuplicateInviteFilterState>,
-    /// The arrival, key and hash of recent INVITEs from other nodes' sockets, oldest first. Overload control bounds it.
-    forwarded: Mutex<VecDeque<(Instant, InviteKey, u64)>>,
+    /// The recent INVITEs from other nodes' sockets, oldest first. Overload control bounds it.
+    forwarded: Mutex<VecDeque<ForwardedInviteArrival>>,
     /// Spares new calls the lock while the state is empty.
     is_active: AtomicBool,
 }
@@ -59,7 +66,11 @@ impl DuplicateInviteFilter {
     /// Records the INVITE of a new call if its caller would retransmit it to another node.
     pub(crate) fn note_forwarded(&self, key: InviteKey, peek: &UnparsedMessagePeek<'_>, flow: Flow) {
         if flow.edge != 0 && !flow.transport.is_reliable() {
-            self.forwarded.lock().push_back((supervise::now().mono, key, hash_invite(peek)));
+            self.forwarded.lock().push_back(ForwardedInviteArrival {
+                at: supervise::now().mono,
+                key,
+                hash: hash_invite(peek),
+            });
         }
     }
 
@@ -75,17 +86,17 @@ impl DuplicateInviteFilter {
         state.taken.retain(|_, since| now.since(*since) < INVITE_RETRANSMISSION_WINDOW);
         self.is_active.store(state.held.is_some() || !state.taken.is_empty(), Ordering::Release);
         let mut forwarded = self.forwarded.lock();
-        let expired = forwarded.partition_point(|(since, ..)| now.since(*since) >= INVITE_RETRANSMISSION_WINDOW);
+        let expired = forwarded.partition_point(|arrival| now.since(arrival.at) >= INVITE_RETRANSMISSION_WINDOW);
         forwarded.drain(..expired);
     }
 
     /// Whether a node is known to have taken over the call of an INVITE.
-    pub(crate) fn is_taken(&self, peek: &UnparsedMessagePeek<'_>) -> bool {
+    pub(crate) fn is_invite_taken_over(&self, peek: &UnparsedMessagePeek<'_>) -> bool {
         self.state.lock().taken.contains_key(&hash_invite(peek))
     }
 
     /// Whether an INVITE that matches no local call has been dropped or held back.
-    pub(crate) fn absorbs_invite(&self, peek: &UnparsedMessagePeek<'_>, bytes: &[u8], flow: Flow) -> bool {
+    pub(crate) fn drop_or_hold_invite(&self, peek: &UnparsedMessagePeek<'_>, bytes: &[u8], flow: Flow) -> bool {
         if !self.is_active.load(Ordering::Acquire) || flow.transport.is_reliable() {
             return false;
         }
@@ -104,11 +115,11 @@ impl DuplicateInviteFilter {
 
 impl Takeover {
     pub(super) fn list_taken_invites(&self, asker: NodeIncarnation) -> TakenOverInvites {
-        let is_complete = self.has_offered_calls_before(asker);
+        let is_complete = self.has_finished_offering_calls_before(asker);
         let mut hashes: Vec<u64> = self.invites.state.lock().taken.keys().copied().collect();
         // Without a call, as after a challenge, only a retransmission can replace a lost response.
         let forwarded = self.invites.forwarded.lock().clone().into_iter();
-        hashes.extend(forwarded.filter(|(_, key, _)| self.calls.has_invite(*key)).map(|(.., hash)| hash));
+        hashes.extend(forwarded.filter(|arrival| self.calls.has_invite(arrival.key)).map(|arrival| arrival.hash));
         TakenOverInvites { hashes, is_complete }
     }
 
@@ -118,7 +129,7 @@ impl Takeover {
             let replicated = self.cluster.replicated_state();
             let current = replicated.member(failed.node).map_or(0, |member| member.incarnation);
             let next = NodeIncarnation { incarnation: current.max(failed.incarnation + 1), ..failed };
-            (failed.is_over(&replicated) && self.has_offered_calls_before(next)).then_some(next)
+            (failed.is_over(&replicated) && self.has_finished_offering_calls_before(next)).then_some(next)
         };
         self.collect_taken_invites(next).await;
     }
@@ -146,10 +157,10 @@ impl Takeover {
     }
 
     /// Whether this node has no calls left to offer from the incarnations before `next`.
-    fn has_offered_calls_before(&self, next: NodeIncarnation) -> bool {
+    fn has_finished_offering_calls_before(&self, next: NodeIncarnation) -> bool {
         let mut earlier =
             self.replicas.stored_incarnations().into_iter().filter(|it| it.node == next.node && *it != next);
-        !earlier.any(|it| self.replicas.is_responsible_for(it, |node| !self.cluster.is_up(node)))
+        !earlier.any(|it| self.replicas.must_offer_calls_of(it, |node| !self.cluster.is_up(node)))
     }
 
     /// Adds all INVITEs that were taken over from a node before its `next` incarnation. Waits while that is `None`.

@@ -97,10 +97,10 @@ impl Takeover {
         calls: &[CallAndTakeovers],
         is_excused: impl Fn(&Member) -> bool,
     ) -> Vec<Location> {
-        let own = |call: &CallAndTakeovers| vec![Some(self.report_call(self.own_incarnation(), *call))];
+        let own = |call: &CallAndTakeovers| vec![Some(self.local_call_status(self.own_incarnation(), *call))];
         let mut reports: Vec<_> = calls.iter().map(own).collect();
         for member in self.other_members() {
-            let reply = self.ask_for_reports(member.id, calls).await;
+            let reply = self.ask_for_call_statuses(member.id, calls).await;
             if reply.is_none() && is_excused(&member) {
                 continue;
             }
@@ -112,7 +112,7 @@ impl Takeover {
     }
 
     /// Asks one node for its report on each call, in order.
-    async fn ask_for_reports(&self, node: NodeId, calls: &[CallAndTakeovers]) -> Option<Vec<LocalCallStatus>> {
+    async fn ask_for_call_statuses(&self, node: NodeId, calls: &[CallAndTakeovers]) -> Option<Vec<LocalCallStatus>> {
         let peer = self.cluster.mesh()?.peers().into_iter().find(|peer| peer.id == node && peer.linked)?;
         if peer.protocol >= LOCATE_CALLS_PROTOCOL {
             let query = ReplicationMessage::Locate { incarnation: self.own_incarnation(), calls: calls.to_vec() };

@@ -70,7 +70,9 @@ impl Takeover {
             }
             let takeover = Arc::clone(self);
             supervise::spawn(async move {
-                let offer = async { takeover.offer_calls(failed, takeover.find_last_replicas(failed, doubtful).await) };
+                let offer = async {
+                    takeover.offer_calls(failed, takeover.drop_claimed_replicas_and_list_rest(failed, doubtful).await)
+                };
                 supervise::catch_panic("takeover", offer).await;
                 takeover.offers.with_node(failed, |node| node.is_asking = false);
             });
@@ -107,7 +109,11 @@ impl Takeover {
                 ReplicaVerdict::Ask(mut nodes) => {
                     if replica.state.handle(Input::ShardMovedOn, Lease::Held) == Some(Action::AskMembers) {
                         nodes.extend(
-                            self.cluster.reachability.nodes_with_guest_calls().into_iter().filter(|host| is_up(*host)),
+                            self.cluster
+                                .reachability
+                                .nodes_with_foreign_shard_calls()
+                                .into_iter()
+                                .filter(|host| is_up(*host)),
                         );
                         doubtful.push(DoubtfulReplica { call, epoch: shard.epoch, nodes });
                     }
@@ -122,7 +128,7 @@ impl Takeover {
         FailedNode { id: failed.node, has_rejoined: incarnation > Some(failed.incarnation) }
     }
 
-    fn apply_to_replica(&self, failed: NodeIncarnation, call: CallId, input: Input) {
+    fn apply_input_to_replica(&self, failed: NodeIncarnation, call: CallId, input: Input) {
         let action =
             self.offers.with_node(failed, |node| node.replicas.get_mut(&call)?.state.handle(input, Lease::Held));
         if action == Some(Action::DropReplica) {
@@ -151,7 +157,7 @@ impl Takeover {
                 None => OfferOutcome::Ignored,
             };
             let reply = if outcome == OfferOutcome::Refused { Input::OfferRefused } else { Input::OfferAccepted };
-            self.apply_to_replica(failed, call, reply);
+            self.apply_input_to_replica(failed, call, reply);
             taken += u64::from(outcome == OfferOutcome::Taken);
         }
         if taken > 0 {
@@ -224,19 +230,23 @@ impl Takeover {
             let sent: Vec<CallId> = pieces.iter().map(|piece| piece.call).collect();
             let refused = self.send_offer(successor.node, now, successor.build_offer(failed, false, pieces)).await;
             for call in sent {
-                self.apply_to_replica(failed, call, input_for_reply(refused.as_deref(), call));
+                self.apply_input_to_replica(failed, call, input_for_reply(refused.as_deref(), call));
             }
             if refused.is_none() {
                 break;
             }
         }
         // The successor cannot have the calls that it was never sent.
-        unsent.for_each(|call| self.apply_to_replica(failed, call, Input::OfferRefused));
+        unsent.for_each(|call| self.apply_input_to_replica(failed, call, Input::OfferRefused));
     }
 
     /// Drops the replicas of calls that another node has taken over, and returns the calls that none has. A node that
     /// does not reply is asked again on the next scan.
-    async fn find_last_replicas(&self, failed: NodeIncarnation, doubtful: Vec<DoubtfulReplica>) -> Vec<CallId> {
+    async fn drop_claimed_replicas_and_list_rest(
+        &self,
+        failed: NodeIncarnation,
+        doubtful: Vec<DoubtfulReplica>,
+    ) -> Vec<CallId> {
         let mut queries: BTreeMap<NodeId, Vec<CallId>> = BTreeMap::new();
         for DoubtfulReplica { call, nodes, .. } in &doubtful {
             nodes.iter().for_each(|node| queries.entry(*node).or_default().push(*call));
@@ -250,7 +260,7 @@ impl Takeover {
                 };
                 // A call that is present but in doubt is newer than this replica, and resumes once that is gone.
                 for call in claims.taken.into_iter().chain(claims.postponed).chain(claims.present) {
-                    self.apply_to_replica(failed, call, Input::TakenElsewhere);
+                    self.apply_input_to_replica(failed, call, Input::TakenElsewhere);
                     withheld.insert(call);
                 }
             }

@@ -24,7 +24,7 @@ pub(super) struct PartyKeepalives(Mutex<Option<Instant>>);
 
 impl Takeover {
     /// Starts a round of keepalives if one is due.
-    pub(super) fn follow_party_keepalives(self: &Arc<Self>, now: Instant) {
+    pub(super) fn start_party_keepalives_if_due(self: &Arc<Self>, now: Instant) {
         let mut last_round = self.party_keepalives.0.lock();
         if now.since(*last_round.get_or_insert(now)) < PARTY_KEEPALIVE_INTERVAL {
             return;
@@ -44,7 +44,7 @@ impl Takeover {
                 if let Some(call) = entry.slot.lock_for_turn().call()
                     && call.is_answered()
                 {
-                    parties.extend(call.remote_parties(&self.contexts.locals));
+                    parties.extend(call.parties_to_reach_on_takeover(&self.contexts.locals));
                 }
             }
             for party in parties {

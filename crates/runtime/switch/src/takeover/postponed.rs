@@ -80,7 +80,7 @@ impl PostponedTakeovers {
         self.0.lock().calls.get(&id).map(PostponedCall::state)
     }
 
-    pub(super) fn waits_for(&self, node: NodeId) -> bool {
+    pub(super) fn has_party_searches_for_node(&self, node: NodeId) -> bool {
         self.0.lock().searches.keys().any(|former| former.node == node)
     }
 
@@ -125,7 +125,7 @@ impl Takeover {
     }
 
     /// Applies an input to a call if it is postponed. Returns whether the input had an effect.
-    pub(crate) fn apply_to_postponed(self: &Arc<Self>, id: CallId, input: Input) -> bool {
+    pub(crate) fn apply_input_to_postponed_call(self: &Arc<Self>, id: CallId, input: Input) -> bool {
         self.apply_input_under_lock(&mut self.postponed.0.lock(), id, input)
     }
 
@@ -180,8 +180,8 @@ impl Takeover {
         if slot.ownership() == State::SetupOutdated {
             awaited.clear();
         } else {
-            self.count_channels(&slot, call);
-            self.effects.media.extend_reservation(id, TAKEOVER_PARTY_SEARCH_TIMEOUT);
+            self.force_acquire_channels(&slot, call);
+            self.effects.media.extend_port_reservation(id, TAKEOVER_PARTY_SEARCH_TIMEOUT);
         }
         origin.entry = origin.entry.with_awaited_former_node(Some(former));
         self.calls.replicate_entry(id, &slot, &origin.entry, origin.entry.alive);
@@ -190,12 +190,12 @@ impl Takeover {
             since: now,
             alive: origin.entry.alive,
             answered: call.answered_at(),
-            limit: call.duration_limit(),
+            limit: call.duration_deadline(),
             has_tied_party: awaited.iter().any(|party| party.is_tied),
             is_linked: !links.is_empty(),
             lacks_dialog: !call.caller_has_dialog(),
         };
-        let has_peer = !call.party_flows(&self.contexts.locals).is_empty();
+        let has_peer = !call.party_flows_before_and_after_takeover(&self.contexts.locals).is_empty();
         let postponed = PostponedCall {
             origin,
             slot,
@@ -216,7 +216,7 @@ impl Takeover {
         for party in awaited {
             self.search_for_party(searches, former, party, id);
         }
-        self.report_if_all_found(&mut table, id);
+        self.advance_if_all_parties_found(&mut table, id);
     }
 
     /// Applies an input after any timeout that has expired, and executes the action. Returns whether the input had an
@@ -237,12 +237,14 @@ impl Takeover {
         let Some(transition) = call.state().next(input, self.lease()) else { return false };
         call.slot.set_ownership(transition.state);
         match transition.action {
-            Some(Action::AskParties) => self.ask_parties(id, call),
+            Some(Action::AskParties) => self.ask_parties_if_still_in_call(id, call),
             Some(Action::StandDown) => {
-                self.effects.media.end_reservation(id);
+                self.effects.media.release_port_reservation(id);
                 call.slot.take_channels().iter().for_each(|trunk| self.effects.trunks.release_channel(trunk));
             }
-            Some(Action::EndParties) => self.end_parties(*self.restore_postponed(&call.origin), call.facts.alive),
+            Some(Action::EndParties) => {
+                self.end_call_without_takeover(*self.restore_postponed(&call.origin), call.facts.alive)
+            }
             _ => {}
         }
         if transition.state.is_postponed() {
@@ -257,7 +259,7 @@ impl Takeover {
             self.calls.release_replica(id, &call.slot);
         }
         self.effects.release_all_resources(&call.slot);
-        self.effects.media.end_reservation(id);
+        self.effects.media.release_port_reservation(id);
         true
     }
 
@@ -266,7 +268,7 @@ impl Takeover {
         let mut call = self.restore_postponed(&origin);
         let may_have_progressed = !call.is_answered() && cause == Input::Leased;
         if facts.has_tied_party || facts.is_linked || may_have_progressed {
-            call.mark_postponed(facts.since);
+            call.mark_takeover_postponed(facts.since);
         }
         call.note_reached_parties(&reached);
         origin.entry.alive = facts.alive;

@@ -49,12 +49,12 @@ struct SilentNode {
 
 impl SilentNodeProbeResults {
     /// Whether the node has responded or its port is closed; `None` if neither is known.
-    pub(super) fn is_running(&self, node: NodeId) -> Option<bool> {
+    pub(super) fn is_node_running(&self, node: NodeId) -> Option<bool> {
         self.0.lock().get(&node)?.is_running
     }
 
     /// The number of nodes that are silent although their port is not known to be closed.
-    pub(super) fn count_unexplained(&self) -> usize {
+    pub(super) fn count_possibly_running_nodes(&self) -> usize {
         self.0.lock().values().filter(|node| node.is_running != Some(false)).count()
     }
 }
@@ -71,13 +71,13 @@ impl TakeoverProber {
     }
 
     /// Whether a node responds at its SIP address or that port is closed; `None` if neither is known.
-    pub(super) async fn is_running(&self, member: &Member) -> Option<bool> {
+    pub(super) async fn probe_node_liveness(&self, member: &Member) -> Option<bool> {
         self.nodes.is_running(member.sip.first()?).await
     }
 
     /// The branch and Via for a request over `flow`, which may leave through another node.
     fn new_via(&self, flow: Flow) -> (String, String) {
-        let branch = self.clients.routed_branch();
+        let branch = self.clients.new_branch_with_node_id();
         let via = format!(
             "SIP/2.0/{} {};branch={branch};rport",
             flow.transport.via_token(),
@@ -96,7 +96,7 @@ impl TakeoverProber {
 
     /// Whether a party says that it has left the call. OPTIONS would not do: many answer it without regard to the
     /// dialog.
-    async fn has_left(&self, call: &mut Call, side: MediaSide, flow: Flow) -> bool {
+    async fn probe_whether_party_left(&self, call: &mut Call, side: MediaSide, flow: Flow) -> bool {
         let (branch, via) = self.new_via(flow);
         let Some(request) = call.build_session_probe(side, &via, &self.build_contact(flow)) else { return false };
         let response =
@@ -111,9 +111,9 @@ impl TakeoverProber {
         )
     }
 
-    /// Whether `message` is a BYE whose recipient no longer has the dialog. It is asked with an UPDATE that precedes the
-    /// BYE in the dialog.
-    pub(super) async fn is_bye_needless(&self, message: &Bytes, flow: Flow) -> bool {
+    /// Whether `message` is a BYE whose recipient no longer has the dialog. It is asked with an UPDATE that precedes
+    /// the BYE in the dialog.
+    pub(super) async fn probe_whether_bye_needless(&self, message: &Bytes, flow: Flow) -> bool {
         let Ok(bye) = Message::parse(message.clone()) else { return false };
         let Some(cseq) = bye.cseq() else { return false };
         if !bye.is_request() || bye.method() != Method::Bye {
@@ -141,7 +141,7 @@ impl TakeoverProber {
 
     /// Returns the flow once the party has responded. Some peers respond only within their calls. Once no call
     /// `is_waiting`, the dialog has been taken over, and a probe in it would arrive out of sequence.
-    async fn await_response(&self, party: &PartyToReachOnTakeover, is_waiting: impl Fn() -> bool) -> Flow {
+    async fn probe_until_party_responds(&self, party: &PartyToReachOnTakeover, is_waiting: impl Fn() -> bool) -> Flow {
         let Some(flow) = party.direct_flow else { return pending().await };
         let in_dialog = async {
             tokio::time::sleep(DIALOG_PROBE_DELAY).await;
@@ -207,7 +207,7 @@ async fn repeat_until_answered<F: Future<Output = bool>>(probe: impl Fn() -> F) 
 impl Takeover {
     /// Whether a node's SIP port is closed, or an operator has removed it.
     pub(super) fn is_node_down(&self, node: NodeId) -> bool {
-        self.silent_nodes.is_running(node) == Some(false) || self.cluster.replicated_state().member(node).is_none()
+        self.silent_nodes.is_node_running(node) == Some(false) || self.cluster.replicated_state().member(node).is_none()
     }
 
     pub(super) fn is_node_fenced(&self, node: NodeId) -> bool {
@@ -223,7 +223,7 @@ impl Takeover {
         self.silent_nodes.0.lock().retain(|node, _| silent.iter().any(|peer| peer.id == *node));
         for member in silent.iter().filter_map(|peer| replicated.member(peer.id)) {
             let has_calls = self.replicas.stored_incarnations().iter().any(|incarnation| incarnation.node == member.id)
-                || self.postponed.waits_for(member.id);
+                || self.postponed.has_party_searches_for_node(member.id);
             if member.liveness == Liveness::Fenced && !has_calls {
                 continue;
             }
@@ -236,7 +236,7 @@ impl Takeover {
             let takeover = Arc::clone(self);
             let member = member.clone();
             supervise::spawn(async move {
-                let is_running = takeover.effects.probes.is_running(&member).await;
+                let is_running = takeover.effects.probes.probe_node_liveness(&member).await;
                 takeover.silent_nodes.0.lock().entry(member.id).and_modify(|node| node.is_running = is_running);
             });
         }
@@ -245,12 +245,12 @@ impl Takeover {
     /// Whether every party says that it has left a restored call. Those that were missing are asked first, so that a
     /// carrier gets no extra request for a call that continues.
     pub(super) async fn have_parties_left(&self, call: &mut Call, reached: &[ReachedParty]) -> bool {
-        let mut parties = call.party_flows(&self.contexts.locals);
+        let mut parties = call.party_flows_before_and_after_takeover(&self.contexts.locals);
         parties.sort_by_key(|(_, former, _)| ReachedParty::find_flow(reached, *former).is_none());
         for (side, former, flow) in parties {
             let flow = ReachedParty::find_flow(reached, former).unwrap_or(flow);
             let Some(flow) = self.cluster.usable_flow(flow) else { return false };
-            if !self.effects.probes.has_left(call, side, flow).await {
+            if !self.effects.probes.probe_whether_party_left(call, side, flow).await {
                 return false;
             }
         }
@@ -261,8 +261,8 @@ impl Takeover {
     /// with a callee that this node could not find. The second probe exposes a caller that responds alike for any
     /// dialog.
     pub(super) async fn has_setup_progressed(&self, call: &Call, reached: &[ReachedParty]) -> bool {
-        let caller = call.remote_parties(&self.contexts.locals).first().map(|caller| caller.flow);
-        let Some(([own, unknown], former)) = call.unexpected_caller_dialogs().zip(caller) else { return false };
+        let caller = call.parties_to_reach_on_takeover(&self.contexts.locals).first().map(|caller| caller.flow);
+        let Some(([own, unknown], former)) = call.possible_and_bogus_caller_dialogs().zip(caller) else { return false };
         let flow = ReachedParty::find_flow(reached, former).unwrap_or(former);
         let Some(flow) = self.cluster.usable_flow(flow) else { return false };
         let probes = &self.effects.probes;
@@ -279,7 +279,7 @@ impl Takeover {
         is_waiting: impl Fn() -> bool,
     ) -> Option<Flow> {
         let began = supervise::now().mono;
-        let mut response = pin!(self.effects.probes.await_response(party, is_waiting));
+        let mut response = pin!(self.effects.probes.probe_until_party_responds(party, is_waiting));
         let mut timeout = Duration::ZERO;
         while is_wanted() {
             let next_check = tokio::time::Instant::now() + timeout;

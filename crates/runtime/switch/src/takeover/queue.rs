@@ -20,7 +20,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use trace::CallTakeoverReason;
 
-/// The most jitter, in milliseconds, that spreads out the first re-INVITEs when several nodes take over one node's calls.
+/// The most jitter, in milliseconds, that spreads out the first re-INVITEs when several nodes take over one node's
+/// calls.
 const MAX_TAKEOVER_REINVITE_JITTER_MS: u64 = 40;
 /// The polling interval of the pacer, which limits the rate of takeover re-INVITEs.
 const TAKEOVER_PACER_INTERVAL: Duration = Duration::from_millis(10);
@@ -102,7 +103,7 @@ impl Takeover {
     }
 
     /// Counts the channels of a restored call, even above their limits, unless it holds them already.
-    pub(super) fn count_channels(&self, slot: &CallSlot, call: &Call) {
+    pub(super) fn force_acquire_channels(&self, slot: &CallSlot, call: &Call) {
         if slot.holds_channel_or_media() {
             return;
         }
@@ -110,7 +111,7 @@ impl Takeover {
             slot.add_channel(&trunk.name);
             self.effects.trunks.count_channel_without_limit(trunk);
         }
-        self.effects.adopt_pools(slot, call);
+        self.effects.adopt_pool_channels(slot, call);
     }
 
     /// Counts a restored call's channels and credit, replicates it, and queues it for the pacer.
@@ -121,7 +122,7 @@ impl Takeover {
         let node = origin.former.node;
         let replicated = self.cluster.replicated_state();
         let has_failed = origin.former.is_over(&replicated);
-        self.count_channels(slot, call);
+        self.force_acquire_channels(slot, call);
         self.effects.adopt_reservations(slot, call, has_failed.then_some(node));
         if node != self.cluster.own_node_id() {
             call.prepare_to_leave_node(node, !has_failed);
@@ -133,10 +134,10 @@ impl Takeover {
         let alive = reach.uplink_lost_since(node).map_or(origin.entry.alive, |since| since.min(origin.entry.alive));
         let has_lost_audio = has_failed || reach.is_unreachable(node);
         // A closed SIP port shows that the machine has outlived the process.
-        if has_failed && self.silent_nodes.is_running(node) == Some(false) {
-            call.adopt_audio_after_crash(now, alive, relay::CRASH_FORWARDING_PERIOD);
+        if has_failed && self.silent_nodes.is_node_running(node) == Some(false) {
+            call.start_audio_gap_tracking_after_crash(now, alive, relay::CRASH_FORWARDING_PERIOD);
         } else {
-            call.adopt_audio(now, has_lost_audio.then_some(alive));
+            call.start_audio_gap_tracking_on_takeover(now, has_lost_audio.then_some(alive));
         }
         // A draining node of an earlier release drops the call a few seconds after the handover.
         let waits = has_failed || replicated.member(node).is_some_and(|member| member.protocol >= GIVE_BACK_PROTOCOL);
@@ -151,7 +152,7 @@ impl Takeover {
         slot.with_replica_tracker(|replica| replica.note_taken_over(alive));
         slot.lock_for_turn().data.has_unasked_owner = origin.has_unasked_owner;
         if may_go_back {
-            call.mark_tentative();
+            call.mark_takeover_tentative();
             slot.lock_for_turn().data.tentative = Some(Box::new(TentativeTakeover { origin, rows: Vec::new() }));
         }
         // A few calls are no burst for their peers, and would only stay silent for longer.

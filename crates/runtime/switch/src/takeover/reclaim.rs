@@ -33,17 +33,17 @@ pub(super) struct CallReclaimer {
 
 impl Takeover {
     /// Notes that a call's owner must be determined.
-    pub(crate) fn start_reclaim(&self) {
+    pub(crate) fn mark_reclaim_due(&self) {
         self.reclaim.is_due.store(true, Ordering::Release);
     }
 
     /// Starts asking the other members, if the owner of any call is undecided and this node has a lease.
-    pub(super) fn follow_reclaim(self: &Arc<Self>, now: Instant) {
+    pub(super) fn start_reclaim_if_due(self: &Arc<Self>, now: Instant) {
         let reclaim = &self.reclaim;
         self.teardowns.expire_reached_legs(now);
         let incarnation = self.cluster.incarnation();
         if reclaim.incarnation.swap(incarnation, Ordering::Relaxed) != incarnation {
-            self.start_reclaim();
+            self.mark_reclaim_due();
         }
         if !self.cluster.holds_lease(now) || reclaim.is_running.load(Ordering::Acquire) {
             return;
@@ -72,7 +72,7 @@ impl Takeover {
     /// Asks once about all calls whose owner is undecided, and returns whether another round is needed.
     async fn run_reclaim_round(&self) -> bool {
         if self.lease() != Lease::Held {
-            self.start_reclaim();
+            self.mark_reclaim_due();
             return false;
         }
         let incarnation = self.cluster.incarnation();

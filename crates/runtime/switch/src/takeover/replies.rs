@@ -58,9 +58,11 @@ impl Takeover {
                 calls.retain(|call| !self.on_hangup_reported(*call));
                 RefusedCheckpointsReply { not: calls }.encode(encoding)
             }
-            ReplicationMessage::Ask { incarnation, calls } => self.reply_to_ask(incarnation, &calls).encode(encoding),
+            ReplicationMessage::Ask { incarnation, calls } => {
+                self.reply_to_claims_query(incarnation, &calls).encode(encoding)
+            }
             ReplicationMessage::Locate { incarnation, calls } => {
-                let reports = calls.into_iter().map(|call| self.report_call(incarnation, call));
+                let reports = calls.into_iter().map(|call| self.local_call_status(incarnation, call));
                 LocateCallsReply(reports.collect()).encode(encoding)
             }
         };
@@ -91,7 +93,7 @@ impl Takeover {
     /// queued for takeover, and cannot be ended yet.
     pub(super) fn on_hangup_reported(self: &Arc<Self>, id: CallId) -> bool {
         self.replicas.drop_call(id);
-        self.apply_to_postponed(id, Input::HangupReported);
+        self.apply_input_to_postponed_call(id, Input::HangupReported);
         if self.queue.has_call(id) {
             return false;
         }
@@ -102,7 +104,7 @@ impl Takeover {
         true
     }
 
-    fn reply_to_ask(&self, asker: NodeIncarnation, calls: &[CallId]) -> TakeoverClaimsReply {
+    fn reply_to_claims_query(&self, asker: NodeIncarnation, calls: &[CallId]) -> TakeoverClaimsReply {
         if calls.is_empty() {
             return TakeoverClaimsReply { owes: self.calls.owes_credit(), ..TakeoverClaimsReply::default() };
         }
@@ -111,17 +113,18 @@ impl Takeover {
         let mut claims = self.list_claims(asker, calls);
         claims.owes = self.may_have_open_rows(calls);
         for call in calls.iter().copied() {
-            if records.is_undecided(&replicated, call) {
+            if records.is_cdr_owner_undecided(&replicated, call) {
                 claims.undecided.push(call);
             }
             // A call that has ended here leaves the directory when this node is fenced, and must not count as lost.
-            let has_ended_here =
-                records.is_deferred(call) || records.has_waiting_hangup(call) || records.has_published(call);
+            let has_ended_here = records.has_deferred_final_row(call)
+                || records.has_undecided_hangup_row(call)
+                || records.has_written_final_row(call);
             if has_ended_here || self.calls.find_call(call).is_some_and(|entry| entry.slot().ownership() != State::Left)
             {
                 claims.present.push(call);
             }
-            claims.durations_ms.push(records.waiting_duration_ms(call).unwrap_or(0));
+            claims.durations_ms.push(records.duration_ms_of_undecided_call(call).unwrap_or(0));
         }
         claims
     }
@@ -156,7 +159,11 @@ impl Takeover {
     }
 
     /// This node's report on a call that the node `asker` has, or has had.
-    pub(super) fn report_call(&self, asker: NodeIncarnation, (id, takeovers): CallAndTakeovers) -> LocalCallStatus {
+    pub(super) fn local_call_status(
+        &self,
+        asker: NodeIncarnation,
+        (id, takeovers): CallAndTakeovers,
+    ) -> LocalCallStatus {
         let records = &self.effects.records;
         let node = self.cluster.own_node_id();
         // A call passes from a replica through the postponed and the queued calls to the running ones, and back to the
@@ -170,8 +177,10 @@ impl Takeover {
             running,
             is_postponed: was_postponed || self.postponed.has_call(id),
             has_checkpoint: has_replica || is_queued,
-            has_final_cdr: self.has_written_final_cdr(id) || (asker.node != node && records.is_deferred(id)),
-            undecided_cdr: records.waiting_takeovers(id).map(|takeovers| CallVersion { takeovers, node }),
+            has_final_cdr: self.has_written_final_cdr(id) || (asker.node != node && records.has_deferred_final_row(id)),
+            undecided_cdr: records
+                .takeover_count_of_undecided_call(id)
+                .map(|takeovers| CallVersion { takeovers, node }),
             past_legs: self.teardowns.find_reached_legs(id),
         };
         holdings.report(CallVersion { takeovers, node: asker.node })
@@ -180,7 +189,8 @@ impl Takeover {
     /// The CDR log assumes this for every call that was taken over here and has no undecided rows. But a call that this
     /// node has handed over again keeps its open rows until the other node has both parties.
     fn has_written_final_cdr(&self, id: CallId) -> bool {
-        self.effects.records.has_published(id) && !self.calls.find_call(id).is_some_and(|entry| entry.slot().has_left())
+        self.effects.records.has_written_final_row(id)
+            && !self.calls.find_call(id).is_some_and(|entry| entry.slot().has_moved_to_other_node())
     }
 
     /// Waits for the end of the call's turn.
@@ -194,7 +204,7 @@ impl Takeover {
                 node: self.cluster.own_node_id(),
             },
             has_ended: slot.has_ended(),
-            legs: call.and_then(::call::Call::call_ids).map(|call_ids| call_ids.map(hash_call_id)),
+            legs: call.and_then(::call::Call::call_ids_if_idle).map(|call_ids| call_ids.map(hash_call_id)),
         }
     }
 }

@@ -106,12 +106,12 @@ impl Takeover {
             metrics::counter!("tandem_queue_full_total", "queue" => "farewells").increment(1);
         } else if !teardowns.is_empty() {
             ceded.insert(call, CededCall { takeovers, teardowns, since: supervise::now().mono });
-            self.start_reclaim();
+            self.mark_reclaim_due();
         }
     }
 
     /// Records that both parties of a taken-over call have moved here, so that its former node sends them no BYE.
-    pub(crate) fn note_connected(&self, call: CallId, call_ids: [&str; 2]) {
+    pub(crate) fn note_both_legs_moved(&self, call: CallId, call_ids: [&str; 2]) {
         self.teardowns.reached.lock().recent.insert(call, call_ids.map(hash_call_id));
     }
 
@@ -153,9 +153,9 @@ impl Takeover {
 
     /// Sends what ends a call to its parties, without taking it over. Its rows become observations, because its former
     /// node knows better how long it lasted.
-    pub(super) fn end_parties(&self, mut call: Call, alive: Instant) {
+    pub(super) fn end_call_without_takeover(&self, mut call: Call, alive: Instant) {
         let now = supervise::now();
-        call.mark_overdue();
+        call.mark_too_late_to_reroute();
         self.contexts.with_context(|cx| {
             call.take_over(cx, now, now.mono.since(alive));
             call.end_after_losing_ownership(cx, now);
@@ -163,7 +163,7 @@ impl Takeover {
         let mut teardowns = Vec::new();
         while let Some(effect) = call.poll_effect() {
             if let Effect::Record(CdrOperation::End(row) | CdrOperation::Close(row)) = &effect {
-                check_stored(self.effects.records.hold_row(row));
+                check_stored(self.effects.records.store_provisional_row(row));
             }
             teardowns.extend(StoredTeardown::from_effect(effect));
         }
@@ -175,7 +175,7 @@ impl Takeover {
     fn send_teardown(&self, StoredTeardown { bytes, to }: StoredTeardown) {
         let effects = Arc::clone(&self.effects);
         supervise::spawn(async move {
-            if effects.probes.is_bye_needless(&bytes, to).await {
+            if effects.probes.probe_whether_bye_needless(&bytes, to).await {
                 return;
             }
             effects.sip_sender.send_message(bytes.clone(), &to);

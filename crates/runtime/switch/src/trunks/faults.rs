@@ -37,7 +37,7 @@ impl TrunkFault {
 
     /// Describes this failure as the reason why our registration with the carrier fails.
     #[must_use]
-    pub fn of_registration(self) -> String {
+    pub fn describe_as_registration_failure(self) -> String {
         match self {
             Self::Answers(code) => format!("registration refused: {code}"),
             Self::Unresolved(_) | Self::Silent | Self::Unreachable | Self::Tls(_) => {

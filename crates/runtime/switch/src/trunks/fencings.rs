@@ -16,61 +16,82 @@ const FENCING_RETENTION: Duration = ::trunk::quota::FAILED_NODE_QUOTA_HOLD_TIME;
 #[derive(Default)]
 pub(super) struct FencingTracker(Mutex<ObservedMembers>);
 
+/// Everything in the cluster state that concerns trunks.
+#[derive(Default, PartialEq, Eq)]
+struct MembershipSummary {
+    cluster_version: u64,
+    own_incarnation: u64,
+    served_shards_hash: u64,
+    nodes_up: Vec<NodeId>,
+    /// Without a quorum, nothing but this changes when another node fails.
+    dead_node_count: usize,
+    is_isolated: bool,
+}
+
+/// An incarnation of a node that has ended.
+#[derive(Clone, Copy)]
+pub(super) struct Fencing {
+    pub(super) node: NodeId,
+    pub(super) incarnation: u64,
+    pub(super) observed_at: Instant,
+}
+
 #[derive(Default)]
 struct ObservedMembers {
     /// A summary of the cluster state at the last check, to detect changes.
-    stamp: (u64, u64, u64, Vec<NodeId>, usize, bool),
+    summary: MembershipSummary,
     /// Each member's current incarnation (membership period). A member whose incarnation has ended is omitted.
     incarnations: BTreeMap<NodeId, u64>,
-    ended: Vec<(NodeId, u64, Instant)>,
+    ended: Vec<Fencing>,
 }
 
 impl FencingTracker {
     /// Checks the membership. Returns `false` if nothing relevant to trunks has changed since the last check.
-    pub(super) fn follow_membership(&self, cluster: &Cluster) -> bool {
+    pub(super) fn check_for_membership_change(&self, cluster: &Cluster) -> bool {
         let replicated = cluster.replicated_state();
         let now = supervise::now().mono;
-        let up = replicated.members().keys().copied().filter(|node| cluster.is_up(*node)).collect();
-        // Without a quorum, nothing but this changes when another node fails.
-        let dead = replicated.members().keys().filter(|node| !cluster.is_up(**node) && cluster.is_dead(**node)).count();
-        let stamp = (
-            replicated.version,
-            cluster.incarnation(),
-            cluster.served_shards_hash(now),
-            up,
-            dead,
-            cluster.is_isolated(),
-        );
+        let nodes = || replicated.members().keys().copied();
+        let summary = MembershipSummary {
+            cluster_version: replicated.version,
+            own_incarnation: cluster.incarnation(),
+            served_shards_hash: cluster.served_shards_hash(now),
+            nodes_up: nodes().filter(|node| cluster.is_up(*node)).collect(),
+            dead_node_count: nodes().filter(|node| !cluster.is_up(*node) && cluster.is_dead(*node)).count(),
+            is_isolated: cluster.is_isolated(),
+        };
         let mut seen = self.0.lock();
-        let changed = seen.stamp != stamp;
-        seen.stamp = stamp;
+        let changed = seen.summary != summary;
+        seen.summary = summary;
         let mut incarnations = BTreeMap::new();
         for member in replicated.members().values() {
             let before = seen.incarnations.get(&member.id).copied();
             if member.liveness == Liveness::Fenced {
                 // Also report a node that was already fenced when this process started, since the time of its failure
                 // is unknown.
-                let is_news = before.is_some() || seen.incarnations.is_empty();
-                seen.ended.extend(is_news.then_some((member.id, member.incarnation, now)));
+                if before.is_some() || seen.incarnations.is_empty() {
+                    seen.ended.push(Fencing { node: member.id, incarnation: member.incarnation, observed_at: now });
+                }
                 continue;
             }
             if let Some(before) = before.filter(|before| *before < member.incarnation) {
-                seen.ended.push((member.id, before, now));
+                seen.ended.push(Fencing { node: member.id, incarnation: before, observed_at: now });
             }
             incarnations.insert(member.id, member.incarnation);
         }
         let gone: Vec<_> = seen.incarnations.iter().filter(|(id, _)| replicated.member(**id).is_none()).collect();
-        let gone: Vec<_> = gone.into_iter().map(|(id, incarnation)| (*id, *incarnation, now)).collect();
+        let gone: Vec<_> = gone
+            .into_iter()
+            .map(|(id, incarnation)| Fencing { node: *id, incarnation: *incarnation, observed_at: now })
+            .collect();
         seen.ended.extend(gone);
-        seen.ended.retain(|(_, _, at)| now.since(*at) < FENCING_RETENTION);
+        seen.ended.retain(|fencing| now.since(fencing.observed_at) < FENCING_RETENTION);
         seen.incarnations = incarnations;
         changed
     }
 
-    /// The nodes that recently failed or restarted, each with the incarnation that ended and the time when that was
-    /// observed.
-    pub(super) fn recent_fencings(&self, now: Instant) -> Vec<(NodeId, u64, Instant)> {
+    /// The nodes that recently failed or restarted.
+    pub(super) fn recent_fencings(&self, now: Instant) -> Vec<Fencing> {
         let seen = self.0.lock();
-        seen.ended.iter().copied().filter(|(_, _, at)| now.since(*at) < FENCING_RETENTION).collect()
+        seen.ended.iter().copied().filter(|fencing| now.since(fencing.observed_at) < FENCING_RETENTION).collect()
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 impl Trunks {
     /// Stores a node's report, and notifies the trunks whose registration it may move.
-    pub(crate) fn store_report(&self, node: NodeId, report: NodeReachabilityReport) {
+    pub(crate) fn store_reachability_report(&self, node: NodeId, report: NodeReachabilityReport) {
         let reach = &self.cluster.reachability;
         let report = Arc::new(report);
         let last = reach.reports().0.get(&node).cloned().unwrap_or_default();
@@ -23,7 +23,7 @@ impl Trunks {
     }
 
     /// Stores a service route received from the node that registered with the carrier.
-    pub(super) fn store_binding(&self, trunk: &str, binding: CarrierRegistrationRoute) {
+    pub(super) fn store_received_registration_route(&self, trunk: &str, binding: CarrierRegistrationRoute) {
         if let Some(runtime) = self.find_runtime(trunk) {
             let is_bound = binding.source.is_some();
             *runtime.binding.lock() = binding;

@@ -189,14 +189,14 @@ impl TrunkRequestSender {
         credentials: &mut CarrierRegisterSession,
         expires: u32,
     ) -> (RegisterOutcome, TrunkFault) {
-        self.ask_registrar(trunk, credentials, Some(expires)).await
+        self.send_register_with_failover(trunk, credentials, Some(expires)).await
     }
 
     /// Fetches the bindings into [`CarrierRegisterSession::bindings`] (RFC 3261 §10.2.3), and returns whether that
     /// succeeded.
     pub(super) async fn fetch_bindings(&self, trunk: &Trunk, credentials: &mut CarrierRegisterSession) -> bool {
         for _ in 0..=MAX_REGISTRATION_CHALLENGES {
-            let (answer, _) = self.ask_registrar(trunk, credentials, None).await;
+            let (answer, _) = self.send_register_with_failover(trunk, credentials, None).await;
             if answer != RegisterOutcome::Challenged {
                 return matches!(answer, RegisterOutcome::Accepted { .. });
             }
@@ -204,7 +204,7 @@ impl TrunkRequestSender {
         false
     }
 
-    async fn ask_registrar(
+    async fn send_register_with_failover(
         &self,
         trunk: &Trunk,
         credentials: &mut CarrierRegisterSession,

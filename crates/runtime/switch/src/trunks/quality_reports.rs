@@ -68,7 +68,7 @@ impl Trunks {
 
     /// Sends this node's trunk quality statistics to the other nodes when due. It runs periodically, so the latest
     /// attempts are reported even if no more follow.
-    pub(super) fn share_quality(&self) {
+    pub(super) fn send_quality_report_if_due(&self) {
         let now = supervise::now().wall;
         if self.last_report.is_due(now) {
             self.report_quality(now);

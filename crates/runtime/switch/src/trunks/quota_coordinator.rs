@@ -1,7 +1,7 @@
 //! A trunk's quota coordinator (`QuotaLeader` in the code), which allocates the trunk's channels and CPS to the nodes.
 //! It runs on the node that owns the trunk's shard and lasts for one term.
 
-use super::fencings::FencingTracker;
+use super::fencings::{Fencing, FencingTracker};
 use crate::cluster::Cluster;
 use ::trunk::quota::{
     self, Limits, NodeIncarnation, QuotaLeader, QuotaLeaderReply, QuotaLeaderTerm, QuotaMemberRequest,
@@ -9,6 +9,11 @@ use ::trunk::quota::{
 use placement::{Liveness, NodeId, shard_of};
 use primitives::clock::Instant;
 use schema::Trunk;
+
+struct QuotaLeadership {
+    term: QuotaLeaderTerm,
+    leader: QuotaLeader,
+}
 
 /// The state machine that allocates a trunk's channels and CPS to the nodes, while this node is the trunk's quota
 /// coordinator. It outlives the trunk's actor, because a second coordinator in the same term would allocate quota
@@ -18,43 +23,51 @@ use schema::Trunk;
 /// grants that the members have not received yet.
 #[derive(Default)]
 pub(super) struct QuotaCoordinator {
-    leader: Option<(QuotaLeaderTerm, QuotaLeader)>,
+    leadership: Option<QuotaLeadership>,
     /// Whether this node may currently act as the trunk's quota coordinator.
     may_act: bool,
     /// The failed or restarted nodes, with their incarnations, that have already been reported to the trunk's quota
     /// coordinator.
-    reported: Vec<(NodeId, u64)>,
+    reported: Vec<Fencing>,
 }
 
 impl QuotaCoordinator {
     /// Checks whether this node is the trunk's quota coordinator and, if so, updates the coordinator with the current
     /// cluster members and limits.
-    pub(super) fn follow_cluster(&mut self, now: Instant, trunk: &Trunk, cluster: &Cluster, fencings: &FencingTracker) {
+    pub(super) fn update_role_members_and_limits(
+        &mut self,
+        now: Instant,
+        trunk: &Trunk,
+        cluster: &Cluster,
+        fencings: &FencingTracker,
+    ) {
         let shard = shard_of(&trunk.name);
         let limits = Limits::of(trunk);
         let epoch = cluster.replicated_state().shard(shard).epoch.into();
         let term = QuotaLeaderTerm { epoch, incarnation: cluster.incarnation() };
         let has_paused = !self.may_act;
         self.may_act = cluster.may_serve_shard(shard, now);
-        let is_over = limits.is_none() || !self.may_act && self.leader.as_ref().is_none_or(|(known, _)| *known != term);
+        let is_over = limits.is_none()
+            || !self.may_act && self.leadership.as_ref().is_none_or(|leadership| leadership.term != term);
         if is_over {
-            self.leader = None;
+            self.leadership = None;
             return;
         }
         let members = quota_members(cluster);
-        let is_new = self.leader.as_ref().is_none_or(|(known, _)| *known != term);
+        let is_new = self.leadership.as_ref().is_none_or(|leadership| leadership.term != term);
         if is_new {
-            self.leader = Some((term, QuotaLeader::new(now, cluster.own_node_id(), term, limits, &members)));
+            let leader = QuotaLeader::new(now, cluster.own_node_id(), term, limits, &members);
+            self.leadership = Some(QuotaLeadership { term, leader });
             self.reported.clear();
         }
-        let Some((_, leader)) = &mut self.leader else { return };
+        let Some(QuotaLeadership { leader, .. }) = &mut self.leadership else { return };
         let recent = fencings.recent_fencings(now);
-        for (node, incarnation, at) in recent.iter().copied() {
-            if !self.reported.contains(&(node, incarnation)) {
+        for Fencing { node, incarnation, observed_at: at } in recent.iter().copied() {
+            if !self.reported.iter().any(|reported| reported.node == node && reported.incarnation == incarnation) {
                 leader.handle_input(now, quota::leader::QuotaLeaderInput::Fenced { node, incarnation, at });
             }
         }
-        self.reported = recent.into_iter().map(|(node, incarnation, _)| (node, incarnation)).collect();
+        self.reported = recent;
         if !is_new {
             if has_paused && self.may_act {
                 leader.resume_after_pause(now);
@@ -67,16 +80,14 @@ impl QuotaCoordinator {
     /// The number of the trunk's channels that are allocated to nodes; `None` unless this node is its quota coordinator
     /// and has finished counting them.
     pub(super) fn allocated_channels(&self) -> Option<u32> {
-        self.leader
-            .as_ref()
-            .filter(|(_, leader)| self.may_act && !leader.is_counting())
-            .map(|(_, leader)| leader.granted())
+        let leader = &self.leadership.as_ref()?.leader;
+        if self.may_act && !leader.is_counting() { Some(leader.granted()) } else { None }
     }
 
     /// Handles a node's request for trunk quota. If this node is not the trunk's quota coordinator it ignores the
     /// request, and the sender retries once it knows which node is.
     pub(super) fn handle_request(&mut self, now: Instant, request: QuotaMemberRequest) {
-        if let Some((_, leader)) = self.leader.as_mut()
+        if let Some(QuotaLeadership { leader, .. }) = self.leadership.as_mut()
             && self.may_act
         {
             leader.handle_input(now, quota::leader::QuotaLeaderInput::Request(request));
@@ -89,7 +100,7 @@ impl QuotaCoordinator {
         if !self.may_act {
             return (Vec::new(), None);
         }
-        let Some((_, leader)) = self.leader.as_mut() else { return (Vec::new(), None) };
+        let Some(QuotaLeadership { leader, .. }) = self.leadership.as_mut() else { return (Vec::new(), None) };
         leader.handle_timeout(now);
         let mut superseded = false;
         let mut replies = Vec::new();
@@ -101,7 +112,7 @@ impl QuotaCoordinator {
         }
         let next = leader.poll_timeout();
         if superseded {
-            self.leader = None;
+            self.leadership = None;
         }
         (replies, next)
     }

@@ -156,7 +156,7 @@ impl Trunks {
             });
         };
         match (ReachabilityMessage::decode(body), reply) {
-            (Some(ReachabilityMessage::Report(report)), _) => self.store_report(from, report),
+            (Some(ReachabilityMessage::Report(report)), _) => self.store_reachability_report(from, report),
             (Some(ReachabilityMessage::KeepDrained), _) => {
                 self.cluster.reachability.is_kept_drained.store(true, Ordering::Relaxed)
             }
@@ -172,7 +172,7 @@ impl Trunks {
     }
 
     /// Notifies a node that an operator has drained it, so that it stays drained even if it had drained itself before.
-    pub fn keep_drained(&self, node: NodeId) {
+    pub fn notify_node_of_operator_drain(&self, node: NodeId) {
         if self.supports_reachability_reports(node) {
             self.cluster.send_to_node(node, MessageKind::Reach, ReachabilityMessage::KeepDrained);
         }
@@ -221,7 +221,7 @@ impl Trunks {
     }
 
     /// Whether any of these peers responds to this node within [`UPLINK_PROBE_TIMEOUT`].
-    pub(crate) async fn probe_peers(
+    pub(crate) async fn probe_whether_any_peer_responds(
         &self,
         relay: &relay::Handle,
         plane: ProbeSourcePorts,

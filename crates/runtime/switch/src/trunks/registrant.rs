@@ -66,7 +66,7 @@ impl TrunkRuntime {
 
     /// The Contact of another node's binding, which this node's registration replaces. A node without a lease replaces
     /// none, because the other may be with the majority.
-    pub(super) fn replaced_contact(&self, cluster: &Cluster) -> Option<Name> {
+    pub(super) fn other_node_contact_to_replace(&self, cluster: &Cluster) -> Option<Name> {
         let binding = self.binding.lock();
         let is_foreign = binding.source.is_some_and(|(node, _)| node != cluster.own_node_id());
         if is_foreign && cluster.holds_lease(supervise::now().mono) { binding.contact.clone() } else { None }

@@ -94,7 +94,7 @@ impl Trunks {
     /// Counts an attempt for route health, if any plan uses that.
     pub(crate) fn observe_route_health(&self, now: Wall, record: &CdrOperation) {
         if let Some(observation) = self.tables.load().goes_by_health().then(|| attempt_observation(record)).flatten() {
-            self.apply_observation(now, &observation);
+            self.apply_route_health_observation(now, &observation);
             let mut unsent = self.unsent_observations.lock();
             if unsent.len() < MAX_UNSENT_ROUTE_OBSERVATIONS {
                 unsent.push(observation);
@@ -102,7 +102,7 @@ impl Trunks {
         }
     }
 
-    fn apply_observation(&self, now: Wall, observation: &AttemptObservation) {
+    fn apply_route_health_observation(&self, now: Wall, observation: &AttemptObservation) {
         for Demotion { trunk, prefix: destination, verdict } in self.quality.health.observe(now, observation) {
             let trunk = &*trunk;
             tracing::warn!(trunk, %destination, %verdict, "routing: a trunk is demoted for a destination");
@@ -131,6 +131,10 @@ impl Trunks {
     pub(super) fn receive_route_health(&self, report: RouteReport) {
         let now = supervise::now();
         self.loops.apply_remote_notices(now.mono, &report.notices);
-        report.observations.into_iter().filter_map(from_wire).for_each(|it| self.apply_observation(now.wall, &it));
+        report
+            .observations
+            .into_iter()
+            .filter_map(from_wire)
+            .for_each(|it| self.apply_route_health_observation(now.wall, &it));
     }
 }

@@ -43,6 +43,12 @@ pub(crate) enum ChannelAcquisition {
     Later,
 }
 
+/// A call that waits for a channel, and has no request to the quota coordinator yet.
+struct ParkedCall {
+    until: Instant,
+    waiter: BoxedChannelWaiter,
+}
+
 /// This node's quota of one trunk, and the calls waiting for it.
 pub(super) struct QuotaShare {
     member: QuotaMember,
@@ -55,7 +61,7 @@ pub(super) struct QuotaShare {
     member_count: u32,
     /// The calls waiting for this node to regain its lease or to be declared isolated. If the CPS limit then refuses a
     /// call, it keeps waiting until the deadline stored with it.
-    parked: Vec<(Instant, BoxedChannelWaiter)>,
+    parked: Vec<ParkedCall>,
     /// The next wake-up of the trunk's actor.
     next_wake_up: Option<Instant>,
 }
@@ -83,7 +89,7 @@ impl QuotaShare {
             parked: Vec::new(),
             next_wake_up: None,
         };
-        share.follow_coordinator(&trunk.name, cluster, supervise::now().mono);
+        share.sync_with_current_coordinator(&trunk.name, cluster, supervise::now().mono);
         share
     }
 
@@ -120,7 +126,7 @@ impl QuotaShare {
 
     /// Updates this node's quota after the trunk's quota coordinator may have changed, or after this node has rejoined
     /// the cluster. Active calls keep their channels.
-    pub(super) fn follow_coordinator(&mut self, trunk: &str, cluster: &Cluster, now: Instant) {
+    pub(super) fn sync_with_current_coordinator(&mut self, trunk: &str, cluster: &Cluster, now: Instant) {
         if self.incarnation != cluster.incarnation() {
             self.reset_after_fence(cluster, now);
         }
@@ -145,7 +151,8 @@ impl QuotaShare {
         self.next_wake_up = None;
     }
 
-    /// Withdraws the requests of the calls that wait for the coordinator. [`Self::retry_parked_requests`] repeats them in order.
+    /// Withdraws the requests of the calls that wait for the coordinator. [`Self::retry_parked_requests`] repeats them
+    /// in order.
     fn park_waiting_calls(&mut self, now: Instant) {
         let mut tickets: Vec<QuotaWaitTicket> = self.waiting.keys().copied().collect();
         tickets.sort_unstable();
@@ -153,12 +160,12 @@ impl QuotaShare {
             if self.member.cancel(ticket)
                 && let Some(waiter) = self.waiting.remove(&ticket)
             {
-                self.parked.push((now + MAX_QUOTA_WAIT, waiter));
+                self.parked.push(ParkedCall { until: now + MAX_QUOTA_WAIT, waiter });
             }
         }
     }
 
-    fn follow_lease(&mut self, now: Instant, lease: LeaseState, cluster: &Cluster) {
+    fn update_lease_state(&mut self, now: Instant, lease: LeaseState, cluster: &Cluster) {
         if self.lease == lease {
             return;
         }
@@ -181,7 +188,7 @@ impl QuotaShare {
                 ChannelAcquisition::Refused(ChannelRefusal::NoLeader)
             }
             None => {
-                self.parked.push((now + MAX_QUOTA_WAIT, wait()));
+                self.parked.push(ParkedCall { until: now + MAX_QUOTA_WAIT, waiter: wait() });
                 ChannelAcquisition::Later
             }
         }
@@ -206,16 +213,16 @@ impl QuotaShare {
         if self.lease == LeaseState::Alone {
             self.park_waiting_calls(now);
         }
-        for (until, waiter) in std::mem::take(&mut self.parked) {
+        for ParkedCall { until, waiter } in std::mem::take(&mut self.parked) {
             match self.try_acquire(now) {
                 Some(AcquireOutcome::Taken) => actions.granted.push(waiter),
                 // These calls queued up together, so the CPS limit admits them one by one.
                 Some(AcquireOutcome::Refused(CapacityRefusal::Rate)) if now < until => {
-                    self.parked.push((until, waiter))
+                    self.parked.push(ParkedCall { until, waiter })
                 }
                 Some(AcquireOutcome::Refused(refusal)) => actions.denied.push((waiter, refusal)),
                 Some(AcquireOutcome::Ask(ticket)) => drop(self.waiting.insert(ticket, waiter)),
-                None => self.parked.push((until, waiter)),
+                None => self.parked.push(ParkedCall { until, waiter }),
             }
         }
         actions
@@ -243,7 +250,7 @@ impl QuotaShare {
                     let waited = self.waiting.remove(&ticket);
                     // The leader does not reply and this node has no lease, so wait until the lease is settled.
                     if refusal == CapacityRefusal::Leader && self.lease != LeaseState::Held {
-                        self.parked.extend(waited.map(|waiter| (now + MAX_QUOTA_WAIT, waiter)));
+                        self.parked.extend(waited.map(|waiter| ParkedCall { until: now + MAX_QUOTA_WAIT, waiter }));
                         continue;
                     }
                     actions.denied.extend(waited.map(|waiter| (waiter, refusal)));
@@ -295,10 +302,10 @@ impl Trunks {
         };
         let lease = if Limits::of(trunk).is_none() { LeaseState::Held } else { self.cluster.lease_for_quota(now) };
         let (acquired, actions) = runtime.with_quota_share(now, |share| {
-            share.follow_lease(now, lease, &self.cluster);
+            share.update_lease_state(now, lease, &self.cluster);
             // The lease belongs to this incarnation and does not cover a previous one's quota.
             if lease == LeaseState::Held && share.incarnation != self.cluster.incarnation() {
-                share.follow_coordinator(&trunk.name, &self.cluster, now);
+                share.sync_with_current_coordinator(&trunk.name, &self.cluster, now);
             }
             share.acquire_channel(now, wait)
         });
@@ -327,7 +334,7 @@ impl Trunks {
     pub(super) fn apply_limits(&self, runtime: &TrunkRuntime, trunk: &Trunk) -> QuotaActions {
         let now = supervise::now().mono;
         let ((), actions) = runtime.with_quota_share(now, |share| share.apply_limits(trunk, now));
-        runtime.follow_coordinator_role(trunk, self);
+        runtime.start_or_stop_coordinator_role(trunk, self);
         runtime.mailbox.cast(TrunkActorMessage::Look);
         actions
     }
@@ -349,7 +356,7 @@ impl Trunks {
                 true
             }
             Some(TrunkMeshMessage::ServiceRoute { trunk, way, server, source, contact }) => {
-                self.store_binding(
+                self.store_received_registration_route(
                     &trunk,
                     super::service_route::CarrierRegistrationRoute {
                         route: way.map(Arc::from),
@@ -373,14 +380,14 @@ impl Trunks {
     }
 
     /// Updates each trunk's quota and quota coordinator after members, shards or liveness may have changed.
-    pub(crate) fn follow_cluster(&self) {
-        if !self.fencings.follow_membership(&self.cluster) {
+    pub(crate) fn update_quotas_on_cluster_change(&self) {
+        if !self.fencings.check_for_membership_change(&self.cluster) {
             return;
         }
         for runtime in self.runtimes.load().values() {
             let now = supervise::now().mono;
-            let ((), actions) =
-                runtime.with_quota_share(now, |share| share.follow_coordinator(&runtime.name, &self.cluster, now));
+            let ((), actions) = runtime
+                .with_quota_share(now, |share| share.sync_with_current_coordinator(&runtime.name, &self.cluster, now));
             runtime.perform_quota_actions(self, actions);
             runtime.mailbox.cast(TrunkActorMessage::Follow);
         }
@@ -403,7 +410,7 @@ impl TrunkRuntime {
         // This node's usage is unknown until failed nodes' calls are redistributed and it knows of every failure that
         // the leader does. The leader will ask again.
         let is_early =
-            || version > cluster.replicated_state().version || trunks.replica_store.is_handing_on_calls(cluster, now);
+            || version > cluster.replicated_state().version || trunks.replica_store.has_pending_takeovers(cluster, now);
         if matches!(reply.notice, quota::QuotaLeaderNotice::Ask { .. }) && is_early() {
             return;
         }
@@ -419,10 +426,10 @@ impl TrunkRuntime {
         let cluster = &trunks.cluster;
         let lease = cluster.lease_for_quota(now);
         let (unparked, actions) = self.with_quota_share(now, |share| {
-            share.follow_lease(now, lease, cluster);
+            share.update_lease_state(now, lease, cluster);
             // As in `acquire`: this incarnation's lease does not cover a previous one's quota.
             if share.incarnation != cluster.incarnation() {
-                share.follow_coordinator(&self.name, cluster, now);
+                share.sync_with_current_coordinator(&self.name, cluster, now);
             }
             share.member.handle_timeout(now);
             share.retry_parked_requests(now)
@@ -433,8 +440,13 @@ impl TrunkRuntime {
     }
 
     /// Checks again whether this node is the trunk's quota coordinator, and starts or stops that role.
-    pub(super) fn follow_coordinator_role(&self, trunk: &Trunk, trunks: &Trunks) {
-        self.coordinator.lock().follow_cluster(supervise::now().mono, trunk, &trunks.cluster, &trunks.fencings);
+    pub(super) fn start_or_stop_coordinator_role(&self, trunk: &Trunk, trunks: &Trunks) {
+        self.coordinator.lock().update_role_members_and_limits(
+            supervise::now().mono,
+            trunk,
+            &trunks.cluster,
+            &trunks.fencings,
+        );
     }
 
     /// Passes a node's request for channel or CPS quota to the trunk's quota coordinator, if that is this node.

@@ -24,11 +24,17 @@ enum TrunkSupervisorMessage {
     Look,
 }
 
+struct RunningTrunk {
+    /// The row that the actor was last given.
+    row: Arc<Trunk>,
+    actor: ActorRef<TrunkActorMessage>,
+}
+
 struct TrunkSupervisorState {
     trunks: Arc<Trunks>,
     revision: Option<u64>,
     _ticks: supervise::AbortOnDropTask,
-    running: FxHashMap<Arc<str>, (Arc<Trunk>, ActorRef<TrunkActorMessage>)>,
+    running: FxHashMap<Arc<str>, RunningTrunk>,
 }
 
 /// Starts the supervisor of all trunks.
@@ -55,7 +61,7 @@ impl Actor for TrunkSupervisor {
             drop,
         );
         let mut state = TrunkSupervisorState { trunks, _ticks: ticks, revision: None, running: FxHashMap::default() };
-        state.follow_tables(&myself)?;
+        state.sync_actors_with_config(&myself)?;
 
         Ok(state)
     }
@@ -66,9 +72,9 @@ impl Actor for TrunkSupervisor {
         _: TrunkSupervisorMessage,
         state: &mut TrunkSupervisorState,
     ) -> Result<(), ActorProcessingErr> {
-        state.trunks.share_quality();
+        state.trunks.send_quality_report_if_due();
         state.trunks.share_route_health();
-        state.follow_tables(&myself)
+        state.sync_actors_with_config(&myself)
     }
 
     async fn handle_supervisor_evt(
@@ -78,7 +84,7 @@ impl Actor for TrunkSupervisor {
         state: &mut TrunkSupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         let SupervisionEvent::ActorFailed(who, why) = event else { return Ok(()) };
-        let failed = state.running.iter().find(|(_, (_, actor))| actor.get_id() == who.get_id());
+        let failed = state.running.iter().find(|(_, trunk)| trunk.actor.get_id() == who.get_id());
         let Some(name) = failed.map(|(name, _)| Arc::clone(name)) else { return Ok(()) };
         tracing::error!(trunk = %name, reason = %why, "trunk actor failed, restarting");
         supervise::worker_failed("trunk");
@@ -109,13 +115,13 @@ async fn wake_periodically(
 
 impl TrunkSupervisorState {
     /// Starts, updates and stops actors to match the tables.
-    fn follow_tables(&mut self, myself: &ActorRef<TrunkSupervisorMessage>) -> Result<(), ActorProcessingErr> {
+    fn sync_actors_with_config(&mut self, myself: &ActorRef<TrunkSupervisorMessage>) -> Result<(), ActorProcessingErr> {
         let view = self.trunks.view();
         if self.revision == Some(view.revision) {
             return Ok(());
         }
         self.revision = Some(view.revision);
-        self.running.retain(|name, (_, actor)| {
+        self.running.retain(|name, RunningTrunk { actor, .. }| {
             let stays = view.limited(name).is_some();
             if !stays {
                 actor.stop(Some("trunk removed".to_owned()));
@@ -125,9 +131,9 @@ impl TrunkSupervisorState {
         self.trunks.add_runtimes(view.trunks_and_pools().map(|trunk| &**trunk));
         for trunk in view.trunks_and_pools() {
             match self.running.get_mut(&trunk.name) {
-                Some((known, _)) if Arc::ptr_eq(known, trunk) => {}
-                Some((known, actor)) => {
-                    *known = Arc::clone(trunk);
+                Some(RunningTrunk { row, .. }) if Arc::ptr_eq(row, trunk) => {}
+                Some(RunningTrunk { row, actor }) => {
+                    *row = Arc::clone(trunk);
                     self.trunks.current_runtime(trunk);
                     // An actor that has just failed is restarted with the new row.
                     let _ = actor.cast(TrunkActorMessage::Changed(Arc::clone(trunk)));
@@ -146,7 +152,7 @@ impl TrunkSupervisorState {
         self.trunks.current_runtime(&trunk);
         let arguments = (Arc::clone(&self.trunks), Arc::clone(&trunk));
         let (actor, _) = ActorRuntime::spawn_linked_instant(None, TrunkActor, arguments, myself.get_cell())?;
-        self.running.insert(Arc::clone(&trunk.name), (trunk, actor));
+        self.running.insert(Arc::clone(&trunk.name), RunningTrunk { row: trunk, actor });
         Ok(())
     }
 }

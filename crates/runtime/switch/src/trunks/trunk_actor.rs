@@ -104,7 +104,7 @@ impl Actor for TrunkActor {
             connection: None,
             reconnects_at: Instant::ORIGIN,
         };
-        state.follow_cluster().await;
+        state.update_coordinator_and_registrant_roles().await;
         state.run_due_work(&myself);
         Ok(state)
     }
@@ -143,10 +143,10 @@ impl Actor for TrunkActor {
                 if moves {
                     state.configure_registration();
                 }
-                state.follow_cluster().await;
+                state.update_coordinator_and_registrant_roles().await;
             }
             TrunkActorMessage::Follow => {
-                state.follow_cluster().await;
+                state.update_coordinator_and_registrant_roles().await;
                 if state.is_registered(now) {
                     state.runtime.send_service_route(&state.trunks.cluster);
                 }
@@ -157,7 +157,7 @@ impl Actor for TrunkActor {
                 state.credentials = credentials;
                 state.on_registrar_response(now, answer, fault);
                 if let registration::RegisterOutcome::Accepted { .. } = answer {
-                    state.watch_connection(myself.clone());
+                    state.reregister_when_connection_closes(myself.clone());
                     state.on_registration_accepted(now);
                 }
             }
@@ -165,7 +165,7 @@ impl Actor for TrunkActor {
                 state.credentials = credentials;
                 state.on_bindings_fetched(now, expires, is_listed, &myself);
             }
-            TrunkActorMessage::RegisteredElsewhere => state.registered_elsewhere(now).await,
+            TrunkActorMessage::RegisteredElsewhere => state.on_other_node_registered(now).await,
             TrunkActorMessage::Disconnected => {
                 state.reconnects_at = now + MIN_CARRIER_RECONNECT_INTERVAL;
                 // After a failure, the backoff decides.
@@ -207,7 +207,7 @@ impl TrunkActorState {
 
     /// Registers again when the connection closes, because the carrier may send its calls only over that connection
     /// (RFC 5626 §4.5).
-    fn watch_connection(&mut self, myself: ActorRef<TrunkActorMessage>) {
+    fn reregister_when_connection_closes(&mut self, myself: ActorRef<TrunkActorMessage>) {
         let Some(flow) = self.credentials.flow.filter(|flow| flow.transport.is_reliable()) else { return };
         let closed = self.trunks.prober.clients.sip_sender.transports.closed(&flow);
         let earliest = self.reconnects_at;
@@ -241,7 +241,7 @@ impl TrunkActorState {
         if let Some(why) = now_wrong
             && before != now_wrong
         {
-            tracing::warn!(trunk = %self.trunk.name, "{}", why.of_registration());
+            tracing::warn!(trunk = %self.trunk.name, "{}", why.describe_as_registration_failure());
         }
     }
 
@@ -281,7 +281,7 @@ impl TrunkActorState {
 
     /// Contacts the registrar as soon as a partition may have begun or ended. On healing, the majority thus renews its
     /// binding without waiting for the returning node to withdraw one.
-    fn follow_partition(&mut self, now: Instant) {
+    fn reregister_on_partition_change(&mut self, now: Instant) {
         let cluster = &self.trunks.cluster;
         let absent =
             cluster.replicated_state().members().values().filter(|it| !it.witness && cluster.is_dead(it.id)).count();
@@ -299,10 +299,10 @@ impl TrunkActorState {
     }
 
     /// Starts or stops allocating the trunk's quota and registering with the carrier, as the cluster's state requires.
-    async fn follow_cluster(&mut self) {
+    async fn update_coordinator_and_registrant_roles(&mut self) {
         // Use the limits from the tables, which may be newer than this actor's row.
         let row = self.trunks.view().limited(&self.trunk.name).map(Arc::clone);
-        self.runtime.follow_coordinator_role(row.as_ref().unwrap_or(&self.trunk), &self.trunks);
+        self.runtime.start_or_stop_coordinator_role(row.as_ref().unwrap_or(&self.trunk), &self.trunks);
         let now = supervise::now().mono;
         let cluster = &self.trunks.cluster;
         let leads = registers_with_carrier(&self.trunk) && self.runtime.should_register(cluster, self.is_registrant);
@@ -311,7 +311,7 @@ impl TrunkActorState {
             self.register_again_soon(now);
         }
         if registers_with_carrier(&self.trunk) {
-            self.follow_partition(now);
+            self.reregister_on_partition_change(now);
         }
         self.set_registrant_role(leads).await;
     }
@@ -340,7 +340,7 @@ impl TrunkActorState {
         }
     }
 
-    async fn registered_elsewhere(&mut self, now: Instant) {
+    async fn on_other_node_registered(&mut self, now: Instant) {
         // A small penalty remains, so that the registration stays where it works.
         self.runtime.unanswered_registers.fetch_min(1, Relaxed);
         self.set_registrant_role(self.is_registrant && self.runtime.should_register(&self.trunks.cluster, false)).await;
@@ -453,7 +453,7 @@ impl TrunkActorState {
         let myself = myself.clone();
         let runtime = Arc::clone(&self.runtime);
         let mut credentials = self.credentials.clone();
-        credentials.replaces = if challenged { None } else { runtime.replaced_contact(&trunks.cluster) };
+        credentials.replaces = if challenged { None } else { runtime.other_node_contact_to_replace(&trunks.cluster) };
         supervise::spawn(async move {
             let (answer, fault) = trunks.prober.register_with_carrier(&trunk, &mut credentials, expires).await;
             if let registration::RegisterOutcome::Accepted { .. } = answer {

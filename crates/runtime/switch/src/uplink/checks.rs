@@ -20,7 +20,7 @@ const SPARE_PAIRS: usize = 8;
 
 impl UplinkMonitor {
     /// Checks the SIP ports whenever they are quiet.
-    pub(super) async fn watch_sip(&self) {
+    pub(super) async fn run_sip_probe_loop(&self) {
         for round in 0_usize.. {
             let check = loop {
                 let impact = self.uplink_loss_impact();
@@ -50,7 +50,7 @@ impl UplinkMonitor {
 
     /// Checks the media ports when all audio stops. Many firewalls and carriers never pass such a probe, so it goes
     /// only to a gateway that has answered one while audio was flowing.
-    pub(super) async fn watch_media(&self) {
+    pub(super) async fn run_media_probe_loop(&self) {
         let trunks = &self.calls.effects.trunks;
         let relay = &self.calls.effects.media.relay;
         let mut proven = Vec::new();
@@ -78,7 +78,7 @@ impl UplinkMonitor {
                 let others = take_rotated(self.nodes_with_media_probes(), 0, UPLINK_COMPARISON_NODES);
                 let control = async {
                     check == UplinkCheck::Compared
-                        && trunks.probe_peers(relay, ProbeSourcePorts::Sip, proven.clone()).await
+                        && trunks.probe_whether_any_peer_responds(relay, ProbeSourcePorts::Sip, proven.clone()).await
                         && trunks.probe_peers_from_other_nodes(&others, ProbeSourcePorts::Media, proven.clone()).await
                 };
                 // The proven gateway may be down or deleted by the time that the path returns.
@@ -91,7 +91,7 @@ impl UplinkMonitor {
                 search_at = Instant::now()
                     + if candidate.is_empty() { SILENCE_BEFORE_UPLINK_CHECK } else { MEDIA_PROBE_NEXT_GATEWAY_PAUSE };
                 searches += 1;
-                if trunks.probe_peers(relay, ProbeSourcePorts::Media, candidate.clone()).await {
+                if trunks.probe_whether_any_peer_responds(relay, ProbeSourcePorts::Media, candidate.clone()).await {
                     proven = candidate;
                 }
             }
@@ -117,7 +117,7 @@ impl UplinkMonitor {
         };
         let finding = tokio::select! {
             biased;
-            true = self.calls.effects.trunks.probe_peers(&self.calls.effects.media.relay, plane, targets) => UplinkCheckResult::Heard,
+            true = self.calls.effects.trunks.probe_whether_any_peer_responds(&self.calls.effects.media.relay, plane, targets) => UplinkCheckResult::Heard,
             finding = silence => finding,
         };
         self.sample_traffic();

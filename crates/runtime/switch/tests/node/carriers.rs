@@ -186,7 +186,7 @@ async fn rejected_register_leaves_the_trunk_unregistered_and_backs_off() {
     let parts = bench.node.components();
     let why = parts.trunks.list_statuses(&parts.tables.view())[0]
         .unregistered
-        .map(switch::trunks::TrunkFault::of_registration);
+        .map(switch::trunks::TrunkFault::describe_as_registration_failure);
     assert_eq!(why.as_deref(), Some("registration refused: 403"));
     bench.stop().await;
 }

@@ -103,9 +103,9 @@ async fn an_answered_call_that_panics_is_cleared_and_recorded() {
     talk(&bench, &caller, &callee).await;
     // It is not kept twice: what is needed is written down when its next turn begins.
     let (id, call) = bench.node.components().calls.directory.list_up_to(1).pop().expect("a call");
-    until("nothing is kept but the call itself", || call.slot.serves_as_own_snapshot()).await;
+    until("nothing is kept but the call itself", || call.slot.is_snapshot_omitted_while_idle()).await;
     bench.node.components().calls.find_summary(id).await.expect("it is there");
-    until("a turn that changed nothing leaves nothing", || call.slot.serves_as_own_snapshot()).await;
+    until("a turn that changed nothing leaves nothing", || call.slot.is_snapshot_omitted_while_idle()).await;
 
     fail_the_call(&bench).await;
 
@@ -177,7 +177,7 @@ async fn a_call_that_panics_after_its_handover_leaves_the_cdr_to_its_new_node() 
     leave(&call);
     fail_the_call(&bench).await;
     until("it is discarded", || bench.node.components().calls.directory.is_empty()).await;
-    assert_eq!((finals(&bench).len(), bench.node.components().cdr.observation_count()), (0, 0));
+    assert_eq!((finals(&bench).len(), bench.node.components().cdr.count_calls_with_orphaned_rows()), (0, 0));
     bench.stop().await;
 }
 

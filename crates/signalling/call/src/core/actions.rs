@@ -87,7 +87,7 @@ impl CommonState {
     }
 
     /// Gives the pending action its result. A failure has a SIP status, or 0, and a reason.
-    pub(crate) fn end_action(&mut self, result: Result<(), (u16, &str)>) -> Option<()> {
+    pub(crate) fn set_api_action_result(&mut self, result: Result<(), (u16, &str)>) -> Option<()> {
         let actions = self.actions.as_mut()?;
         let action = actions.pending_action()?;
         let (code, reason) = result.err().unwrap_or_default();
@@ -99,7 +99,7 @@ impl CommonState {
     }
 
     /// Reports the new results.
-    pub(crate) fn report_actions(&mut self) {
+    pub(crate) fn report_api_action_results(&mut self) {
         let Some(ApiActionQueue { all, reported, .. }) = self.actions.as_deref_mut() else { return };
         for action in all.iter().take_while(|action| is_over(action)) {
             if action.id > *reported {
@@ -110,9 +110,9 @@ impl CommonState {
     }
 
     /// Fails the unfinished actions of a call that has ended.
-    pub(crate) fn abandon_actions(&mut self) {
-        while self.end_action(Err((0, "call ended"))).is_some() {}
-        self.report_actions();
+    pub(crate) fn fail_unfinished_api_actions(&mut self) {
+        while self.set_api_action_result(Err((0, "call ended"))).is_some() {}
+        self.report_api_action_results();
         self.actions.iter_mut().for_each(|actions| actions.until = None);
     }
 }

@@ -259,7 +259,7 @@ impl CallAttempt {
 
     /// Whether a forwarder or transferor pays for an answer that the call does not use. A caller never pays for a call
     /// that it saw fail, and a DID without an account forwards at the operator's cost.
-    pub(crate) fn has_late_payer(&self) -> bool {
+    pub(crate) fn has_payer_for_unused_answer(&self) -> bool {
         let payer = if self.flags.is_emergency { None } else { self.paying_accounts() };
         payer.is_some_and(|payer| self.plan.forwarded_by.is_none() || payer.role == ChargeRole::Forwarder)
     }
@@ -276,13 +276,15 @@ impl CallAttempt {
     }
 
     /// The caller of this leg, unless that is the call's own.
-    pub(crate) fn paying_caller(&self) -> Option<&Caller> {
+    pub(crate) fn forwarding_or_transferring_caller(&self) -> Option<&Caller> {
         Some(&self.requester.as_ref()?.caller)
     }
 
     /// The accounts that pay for a forwarded or transferred leg; `None` for one that the caller has dialled.
     pub(crate) fn paying_accounts(&self) -> Option<Arc<BillTo>> {
-        let of_transfer = self.paying_caller().map(|payer| Arc::new(self.plan.payer(&payer.source.account_name())));
+        let of_transfer = self
+            .forwarding_or_transferring_caller()
+            .map(|payer| Arc::new(self.plan.payer(&payer.source.account_name())));
         of_transfer.or_else(|| self.plan.bill_to.clone().filter(|bill_to| bill_to.role == ChargeRole::Forwarder))
     }
 
@@ -385,17 +387,21 @@ pub(crate) const CDR_REASON_NO_MEDIA_PORT: &str = "no media port free";
 const CDR_REASON_BALANCE_UNKNOWN: &str = "the payer's balance cannot be asked";
 
 impl CallAttempt {
-    /// Whether this attempt to a carrier was never sent, for a `reason` that lies with the payer or with this node. It then
-    /// counts in none of the carrier's figures.
-    pub(crate) fn is_withheld(&self, reason: &str) -> bool {
+    /// Whether this attempt to a carrier was never sent, for a `reason` that lies with the payer or with this node. It
+    /// then counts in none of the carrier's figures.
+    pub(crate) fn is_unsent_for_local_reason(&self, reason: &str) -> bool {
         !self.is_counted
             && self.plan.plan.is_some()
             && [CDR_REASON_NO_CREDIT, CDR_REASON_BALANCE_UNKNOWN, CDR_REASON_NO_MEDIA_PORT].contains(&reason)
     }
 
-    /// Whether a channel was `refused` because the called customer is full. Its caller gets 486, because a carrier would
-    /// try our other sites after a 503. A wholesale partner expects the 503.
-    pub(crate) fn is_customer_full(&self, context: &NodeContextWithTime<'_>, refused: ChannelRefusal) -> bool {
+    /// Whether a channel was `refused` because the called customer is full. Its caller gets 486, because a carrier
+    /// would try our other sites after a 503. A wholesale partner expects the 503.
+    pub(crate) fn is_called_customer_at_channel_limit(
+        &self,
+        context: &NodeContextWithTime<'_>,
+        refused: ChannelRefusal,
+    ) -> bool {
         let is_to_carrier = self.plan.plan.is_some();
         let is_account_full = refused == ChannelRefusal::AccountLimit;
         let called_account = if is_to_carrier && is_account_full {

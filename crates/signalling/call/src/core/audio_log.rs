@@ -55,7 +55,7 @@ impl AudioGapLog {
     }
 
     /// Notes that the call has moved to this node. Its former node carried the audio until `failed`, or still does.
-    pub(crate) fn take_over(&mut self, now: Instant, failed: Option<Instant>) {
+    pub(crate) fn note_takeover(&mut self, now: Instant, failed: Option<Instant>) {
         let until = failed.unwrap_or(now).min(now);
         self.carried_ms = [0, 1].map(|side| self.carried_ms[side].saturating_add(self.silent_ms(side, until)));
         self.gaps = Default::default();

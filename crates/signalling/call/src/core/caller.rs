@@ -148,7 +148,7 @@ impl Caller {
 
     /// Whether the caller ID is hidden because the caller's network had none to present, and not by the caller's
     /// choice.
-    pub(crate) fn is_unavailable(&self) -> bool {
+    pub(crate) fn is_caller_id_unavailable(&self) -> bool {
         self.requests_privacy && trunk::caller::is_unavailable(&self.caller_in)
     }
 
@@ -163,17 +163,17 @@ impl Caller {
     }
 
     /// The destinations by which a lookup has replaced those of the dialled number.
-    pub(crate) fn decided_destinations(&self) -> Vec<Destination> {
+    pub(crate) fn destinations_from_lookup(&self) -> Vec<Destination> {
         self.lookup_decision().map(crate::decision::parse_destinations).unwrap_or_default()
     }
 
     /// The number to which a lookup has sent the call instead of the dialled one.
-    pub(crate) fn decided_number(&self) -> Option<E164> {
-        if let [Destination::Number(number)] = self.decided_destinations()[..] { Some(number) } else { None }
+    pub(crate) fn destination_number_from_lookup(&self) -> Option<E164> {
+        if let [Destination::Number(number)] = self.destinations_from_lookup()[..] { Some(number) } else { None }
     }
 
     /// Replaces the caller ID with the one that a lookup has decided, if any.
-    pub(crate) fn present_decided_number(&mut self) {
+    pub(crate) fn apply_caller_id_from_lookup(&mut self) {
         let Some(decision) = self.findings.as_ref().and_then(|findings| findings.decision.as_deref()) else { return };
         crate::decision::present_caller(decision, &mut self.identity);
         self.requests_privacy = self.identity.privacy || self.identity.from.is_none();

@@ -22,12 +22,13 @@ impl CommonState {
 
     /// Whether the limits of the call's other legs are suspended. A test number does not suspend them, because it would
     /// keep an expensive leg up without credit.
-    pub(crate) fn has_emergency_service(&self) -> bool {
-        self.has_own_emergency_service() || self.media.bridge_members().iter().any(|it| it.received.report.is_emergency)
+    pub(crate) fn has_emergency_exemption(&self) -> bool {
+        self.has_own_emergency_exemption()
+            || self.media.bridge_members().iter().any(|it| it.received.report.is_emergency)
     }
 
-    /// Like [`Self::has_emergency_service`], without the other calls of a bridge.
-    pub(crate) fn has_own_emergency_service(&self) -> bool {
+    /// Like [`Self::has_emergency_exemption`], without the other calls of a bridge.
+    pub(crate) fn has_own_emergency_exemption(&self) -> bool {
         let ringing =
             self.change.transfer.as_ref().filter(|transfer| transfer.has_rung).and_then(|it| it.refer.as_deref());
         self.calls_emergency_service() || self.is_linked_to_emergency() || ringing.is_some_and(names_emergency_call)
@@ -41,7 +42,7 @@ impl CommonState {
     /// The details of a transferred or redirected emergency leg that is ringing or connected.
     fn emergency_transfer(&self) -> Option<&Findings> {
         let findings = self.caller.as_ref()?.findings.as_ref()?;
-        self.resources.acquired_targets().iter().find_map(|(attempt, _)| findings.of_transfer(*attempt))
+        self.resources.held_egress_channels().iter().find_map(|channel| findings.of_transfer(channel.attempt))
     }
 
     fn is_linked_to_emergency(&self) -> bool {

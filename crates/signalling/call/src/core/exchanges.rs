@@ -1,4 +1,5 @@
-//! Connects each leg's [offer/answer state](super::negotiation) with the call's transactions, and keeps the requests that wait.
+//! Connects each leg's [offer/answer state](super::negotiation) with the call's transactions, and keeps the requests
+//! that wait.
 
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
@@ -132,7 +133,7 @@ impl CommonState {
     pub(crate) fn drop_relay_updates_for_departed(&mut self, side: MediaSide, first: usize) {
         if self.leg(side).is_some_and(|leg| leg.has_hung_up) {
             let effects = self.effects.split_off(first);
-            self.effects.extend(effects.into_iter().filter(|effect| !effect.updates_side(side)));
+            self.effects.extend(effects.into_iter().filter(|effect| !effect.configures_relay_for_side(side)));
         }
     }
 

@@ -108,7 +108,7 @@ pub(crate) struct RecalledInvite {
 }
 
 impl TakeoverHistory {
-    pub(crate) fn find_recalled_invite(&self, client: u32) -> Option<RecalledInvite> {
+    pub(crate) fn find_cancelled_invite_of_other_node(&self, client: u32) -> Option<RecalledInvite> {
         self.unsettled.as_ref()?.recalled.iter().copied().find(|invite| invite.client == client)
     }
 
@@ -117,13 +117,13 @@ impl TakeoverHistory {
         self.unsettled.iter().flat_map(|unsettled| &unsettled.adoptable).any(|dialog| dialog.matches(response))
     }
 
-    pub(crate) fn stop_adopting_dialogs(&mut self, dialog: &Dialog) {
+    pub(crate) fn remove_adoptable_dialog(&mut self, dialog: &Dialog) {
         if let Some(unsettled) = &mut self.unsettled {
             unsettled.adoptable.retain(|it| it.call_id() != dialog.call_id() || it.remote_tag() != dialog.remote_tag());
         }
     }
 
-    pub(crate) fn checked_byes(&self) -> &[CheckedBye] {
+    pub(crate) fn byes_awaiting_dialog_check(&self) -> &[CheckedBye] {
         self.unsettled.as_ref().map_or(&[], |unsettled| &unsettled.checked_byes)
     }
 }

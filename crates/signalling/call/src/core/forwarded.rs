@@ -50,8 +50,8 @@ pub(crate) fn find_claimed_delivery(
     Some(DeliveredCallerId { account: Arc::clone(account), caller: original })
 }
 
-/// Sets the presented caller ID to `original`, the caller of a forwarded call, once the [`find_claimed_delivery`] of forwarding is
-/// confirmed.
+/// Sets the presented caller ID to `original`, the caller of a forwarded call, once the [`find_claimed_delivery`] of
+/// forwarding is confirmed.
 pub(crate) fn present_original_caller(caller: &mut Caller, original: E164) {
     let number = Some(original.to_string());
     caller.identity.asserted.clone_from(&number);

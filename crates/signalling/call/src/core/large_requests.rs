@@ -72,7 +72,9 @@ impl RequestTransportHistory {
         let stage = match self.may_use_tcp_for(context, to, request) {
             false if self.stage == RequestTransportStage::Fixed => RequestTransportStage::Fixed,
             false => RequestTransportStage::Small,
-            true if !is_retry && context.settings.tcp_support.tries_tcp(to.remote) => RequestTransportStage::SentTcp,
+            true if !is_retry && context.settings.tcp_support.count_request_and_choose_tcp(to.remote) => {
+                RequestTransportStage::SentTcp
+            }
             true => RequestTransportStage::SentUdp,
         };
         Self { stage, is_retry, ..Self::default() }
@@ -174,7 +176,13 @@ impl RequestTransportHistory {
 
     /// Whether to repeat the request over UDP after this final status, because a peer may recognise the trunk only on
     /// its configured transport. A peer that has accepted TCP is taken at its word, unless the request `is_vital`.
-    pub(crate) fn is_refused(self, context: &NodeContextWithTime<'_>, to: &Flow, code: u16, is_vital: bool) -> bool {
+    pub(crate) fn check_for_udp_fallback(
+        self,
+        context: &NodeContextWithTime<'_>,
+        to: &Flow,
+        code: u16,
+        is_vital: bool,
+    ) -> bool {
         if self.stage != RequestTransportStage::AnsweredTcp || self.is_retry || !may_concern_transport(code) {
             return false;
         }

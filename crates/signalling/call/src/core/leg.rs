@@ -35,7 +35,8 @@ pub(crate) struct Leg {
     pub(crate) allows_update: bool,
     /// The number of consecutive unanswered session refreshes.
     pub(crate) unanswered_refreshes: u8,
-    /// The attempt that created the leg: 0 for the caller, and [`REPLACES_ATTEMPT_NUMBER`] for a party that joined through Replaces.
+    /// The attempt that created the leg: 0 for the caller, and [`REPLACES_ATTEMPT_NUMBER`] for a party that joined
+    /// through Replaces.
     pub(crate) attempt: u32,
     /// The trunk or SIP user that joined through Replaces, or has left. Any other is found by `attempt`.
     pub(crate) joined_party: Option<Box<TrunkOrUser>>,
@@ -90,7 +91,7 @@ impl Leg {
     }
 
     /// Whether the party is a player or a stream of ours, to which no SIP message is sent.
-    pub(crate) fn is_local(&self) -> bool {
+    pub(crate) fn is_internal_media_endpoint(&self) -> bool {
         self.flow == ANNOUNCEMENT_PSEUDO_FLOW
     }
 
@@ -142,10 +143,10 @@ impl Leg {
         }
     }
 
-    /// Adapts the leg after a takeover: skips the CSeq numbers that earlier owners may have used, plus `sequence_gap`, and
-    /// sends further requests from this node. A flow through another node's socket is unaffected by the takeover and
-    /// stays in use. `returns` means that the party reconnects by itself.
-    pub(crate) fn take_over(&mut self, locals: &LocalListeners, sequence_gap: u32, returns: bool) {
+    /// Adapts the leg after a takeover: skips the CSeq numbers that earlier owners may have used, plus `sequence_gap`,
+    /// and sends further requests from this node. A flow through another node's socket is unaffected by the takeover
+    /// and stays in use. `returns` means that the party reconnects by itself.
+    pub(crate) fn adapt_after_takeover(&mut self, locals: &LocalListeners, sequence_gap: u32, returns: bool) {
         self.dialog.take_over(sequence_gap);
         if self.flow.edge != 0 || self.flow.is_between_calls() {
             return;
@@ -156,7 +157,7 @@ impl Leg {
         } else {
             self.address_for_other_nodes()
         };
-        self.flow = locals.replace_flow(&self.flow, remote);
+        self.flow = locals.build_replacement_flow(&self.flow, remote);
     }
 
     /// A flow directly from this node to the party, bypassing the node that holds the leg's socket. `None` if the party
@@ -165,7 +166,7 @@ impl Leg {
         let remote = self.listening_address();
         let is_reachable =
             self.accepts_connections(is_certified) && !AddressScope::hides(remote.ip(), self.flow.remote.ip());
-        is_reachable.then(|| locals.replace_flow(&self.flow, remote))
+        is_reachable.then(|| locals.build_replacement_flow(&self.flow, remote))
     }
 
     /// Whether the transport lets another node open a flow to the party. Over TLS the name in the party's certificate
@@ -275,7 +276,8 @@ pub(crate) struct LegPair {
     pub(crate) rseq: u32,
     /// The session of this early dialog is no longer that of the INVITE's offer.
     pub(crate) is_renegotiated: bool,
-    /// The callee has completed a further exchange, so SDP in its responses to the INVITE is outdated (RFC 6337 §3.1.1).
+    /// The callee has completed a further exchange, so SDP in its responses to the INVITE is outdated (RFC 6337
+    /// §3.1.1).
     pub(crate) has_early_update: bool,
 }
 
@@ -414,7 +416,7 @@ mod tests {
 
     fn moved(mut leg: Leg) -> (String, String, u64, u64) {
         let promised = leg.address_for_other_nodes();
-        leg.take_over(&here(), 0, false);
+        leg.adapt_after_takeover(&here(), 0, false);
         assert_eq!(promised, leg.flow.remote, "what the pace goes by is where it goes");
         (leg.flow.local.to_string(), leg.flow.remote.to_string(), leg.flow.connection, leg.flow.edge)
     }
@@ -444,7 +446,7 @@ mod tests {
             let mut leg = leg(transport, "192.0.2.1:40000", "sip:a@192.0.2.1:5070", 0, false);
             leg.flow.remote = "192.0.2.1:40000".parse().expect("an address");
             assert!(!leg.awaits_reconnection(), "{transport:?}: it has a connection");
-            leg.take_over(&here(), 0, returns);
+            leg.adapt_after_takeover(&here(), 0, returns);
             (leg.flow.remote.port(), leg.awaits_reconnection())
         };
         assert_eq!(moved(Transport::Tls, true), (40000, true), "a phone");

@@ -1,6 +1,7 @@
 //! Decides the media services, recording, encryption and codec lists between a new party and the one that it meets.
 //!
-//! Every party passes through [`CommonState::apply_media_settings_of_parties`], whether it is dialled, transferred to, or joins with Replaces.
+//! Every party passes through [`CommonState::apply_media_settings_of_parties`], whether it is dialled, transferred to,
+//! or joins with Replaces.
 
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
@@ -115,7 +116,7 @@ impl CommonState {
         let MediaPairingParty { side, is_emergency, .. } = *new;
         let other = self.opposite_party(side);
         let callers_offer = self.callers_offer().ok().flatten();
-        let is_exempt = handover.is_some() || self.setup.invite.is_some() || self.has_emergency_service();
+        let is_exempt = handover.is_some() || self.setup.invite.is_some() || self.has_emergency_exemption();
         let transcodes = self.needs_transcoding(new, callers_offer.as_deref())
             && self.may_transcode(context, [other.as_ref(), new.source.as_ref()]);
         let unanswered = if self.setup.invite.is_some() { self.caller.as_deref() } else { None };
@@ -143,7 +144,7 @@ impl CommonState {
 
         // A test number must not lift the rules of a recording that has already begun.
         if is_emergency && is_exempt {
-            media.exempt_from_recording_rules();
+            media.make_recording_optional_and_unannounced();
         }
 
         let [configured, srtp] = parties.map(|party| party.map_or(Srtp::Off, |it| srtp_policy_of(it, is_emergency)));
@@ -187,7 +188,7 @@ impl CommonState {
         );
         media.allow_webrtc_video(order_by_side(side, parties.map(has_webrtc_video)));
         if unanswered.is_none() && in_force.is_none() {
-            media.renew_key(side.other());
+            media.require_new_key_in_next_offer(side.other());
         }
         (policies[1], recording)
     }

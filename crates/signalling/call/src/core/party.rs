@@ -52,7 +52,7 @@ impl PartyIdentity {
     }
 
     fn of_leg(core: &CommonState, context: &NodeContextWithTime<'_>, leg: &Leg) -> Option<Self> {
-        if leg.flow.is_between_calls() && !leg.is_local() {
+        if leg.flow.is_between_calls() && !leg.is_internal_media_endpoint() {
             return Self::of_linked_call(leg);
         }
         let caller = core.caller.as_deref()?;
@@ -163,7 +163,7 @@ impl PartyIdentity {
     }
 
     /// Whether it is an outside phone that `account` has dialled, such as an employee's mobile.
-    pub(crate) fn is_outside_line_of(&self, account: &str) -> bool {
+    pub(crate) fn is_external_phone_dialled_by(&self, account: &str) -> bool {
         !self.is_customer && self.dialled_by.as_deref() == Some(account)
     }
 
@@ -187,7 +187,7 @@ impl PartyIdentity {
 /// A called party's number, converted back from the notation in its dialog's remote address.
 pub(crate) fn called_number(core: &CommonState, context: &NodeContextWithTime<'_>, leg: &Leg) -> Option<String> {
     let number = NameAddr::parse(leg.dialog.remote())?.parsed_uri()?.number()?;
-    let target = core.resources.acquired_target(leg.attempt);
+    let target = core.resources.egress_target_of_attempt(leg.attempt);
     let prefix = target.and_then(|target| Some(&*target.trunk()?.egress.as_ref()?.tech_prefix)).unwrap_or("");
     let notation = target.map(|target| context.view.notation(target.as_origin())).unwrap_or_default();
     Some(trunk::translate::sent(&number, prefix, &notation))
@@ -202,7 +202,8 @@ pub(crate) struct ConnectedIdentity {
 impl ConnectedIdentity {
     /// The identity of the party on `leg`; `None` unless the party on `to` is a SIP user that may know it.
     pub(crate) fn new(core: &CommonState, context: &NodeContextWithTime<'_>, leg: &Leg, to: MediaSide) -> Option<Self> {
-        let reader = core.party_on_side(to).filter(|reader| reader.trunk().is_none() && !leg.is_local())?;
+        let reader =
+            core.party_on_side(to).filter(|reader| reader.trunk().is_none() && !leg.is_internal_media_endpoint())?;
         let party = PartyIdentity::of_leg(core, context, leg)?;
         let notation = numbers::notation_of_party(context, &reader);
         if party.is_withheld {

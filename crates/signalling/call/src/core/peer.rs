@@ -31,7 +31,7 @@ impl CommonState {
 
     pub(crate) fn trunk_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a Arc<Trunk>> {
         self.party_that_sent_invite(leg)
-            .map_or_else(|| self.resources.acquired_target(leg.attempt)?.trunk(), TrunkOrUser::trunk)
+            .map_or_else(|| self.resources.egress_target_of_attempt(leg.attempt)?.trunk(), TrunkOrUser::trunk)
     }
 
     /// The credentials for answering digest challenges from a leg's peer.
@@ -50,12 +50,12 @@ impl CommonState {
     }
 
     /// [`makes_offer`] for this call's caller and callee.
-    pub(crate) fn has_made_offer(&self) -> bool {
+    pub(crate) fn has_generated_offer_for_callee(&self) -> bool {
         self.caller.as_ref().is_some_and(|caller| makes_offer(caller, self.trunk_on_side(MediaSide::B)))
     }
 
     /// Whether the party on one side must not get an INVITE without SDP.
-    pub(crate) fn needs_offer(&self, side: MediaSide) -> bool {
+    pub(crate) fn forbids_late_offer(&self, side: MediaSide) -> bool {
         needs_offer(self.trunk_on_side(side))
     }
 

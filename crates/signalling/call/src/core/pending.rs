@@ -148,7 +148,8 @@ pub(crate) struct IncomingReplacesInvite {
     pub(crate) accepted: Option<ReplacesAnswer>,
 }
 
-/// The 2xx to an INVITE with Replaces, which waits until its sender has joined ([`crate::dialog::local::send_response`]).
+/// The 2xx to an INVITE with Replaces, which waits until its sender has joined
+/// ([`crate::dialog::local::send_response`]).
 #[derive(Clone, Debug)]
 pub(crate) struct ReplacesAnswer {
     pub(crate) request: IncomingRequest,

@@ -42,7 +42,7 @@ impl CommonState {
     pub(crate) fn is_program_dialling(&self) -> bool {
         self.change.transfer.as_ref().is_some_and(|it| it.refer.is_none() && self.program(it.replaced_side).is_some())
             && !self.is_transfer_by_api_action()
-            && !self.has_emergency_service()
+            && !self.has_emergency_exemption()
     }
 
     /// Leaves the queue or room on `side`, if there is one. `agent` has taken the caller.

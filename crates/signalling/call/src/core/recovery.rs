@@ -36,7 +36,7 @@ impl CommonState {
         let leg = self.leg_pairs.get(path).map(|path| path.leg(side)).filter(|leg| !leg.flow.is_between_calls())?;
         // The early dialogs of a group or a transfer belong to other parties.
         self.leg_pairs.first().filter(|first| first.leg(side).attempt == leg.attempt)?;
-        let is_gateway = matches!(self.resources.acquired_target(leg.attempt), Some(AttemptTarget::Trunk(_)));
+        let is_gateway = matches!(self.resources.egress_target_of_attempt(leg.attempt), Some(AttemptTarget::Trunk(_)));
         self.party_on_side(side)
             .filter(|party| leg.flow.transport.is_web() || (party.registers_with_us() && !is_gateway))
     }
@@ -48,10 +48,10 @@ impl CommonState {
 
     /// The flow over any connection that the TLS party on `side` opens to this node, if its address alone identifies
     /// it. Such a peer rarely has a certificate that this node could verify when connecting to it.
-    pub(crate) fn inbound_flow(&self, side: MediaSide, locals: &LocalListeners) -> Option<Flow> {
+    pub(crate) fn flow_over_any_inbound_tls(&self, side: MediaSide, locals: &LocalListeners) -> Option<Flow> {
         let flow = self.leg(side).map(|leg| leg.flow).filter(|flow| flow.transport == Transport::Tls)?;
         self.party_on_side(side).filter(|party| party.is_identified_by(flow.remote.ip()))?;
-        Some(Flow { connection: Flow::ANY_CONNECTION, ..locals.replace_flow(&flow, flow.remote) })
+        Some(Flow { connection: Flow::ANY_CONNECTION, ..locals.build_replacement_flow(&flow, flow.remote) })
     }
 
     /// Prepares a new in-dialog request to be resent over alternative flows if it gets no response, unless the leg's
@@ -82,7 +82,7 @@ impl CommonState {
             }
         }
         let has_moved = path == 0 && (self.takeover.count > 0 || leg.flow.edge != 0);
-        if has_moved && let Some(inbound) = self.inbound_flow(side, context.locals) {
+        if has_moved && let Some(inbound) = self.flow_over_any_inbound_tls(side, context.locals) {
             fallbacks.push(inbound);
             reconnects = true;
         }
@@ -144,7 +144,7 @@ impl CommonState {
             false => !is_covered(flow),
         };
         let mut flows: SmallVec<[Flow; 2]> = recovery.tried.iter().copied().filter(is_repeated).collect();
-        flows.extend(recovery.next_fallback());
+        flows.extend(recovery.take_next_fallback_flow());
         for flow in flows {
             // No send mark, so that a copy that cannot be sent does not fail the transaction.
             self.send_message(summary, request.clone(), flow, 0);
@@ -186,7 +186,7 @@ impl CommonState {
         let Some(client) = self.transactions.client_by_id(mark) else { return false };
         let failed = client.to;
         let Some(recovery) = client.recovery.as_deref_mut() else { return false };
-        if let Some(flow) = recovery.next_fallback() {
+        if let Some(flow) = recovery.take_next_fallback_flow() {
             self.resend_over_flow(mark, flow);
             return true;
         }

@@ -66,7 +66,7 @@ impl CommonState {
         fill: impl FnOnce(&mut MessageBuilder),
     ) -> Option<u32> {
         let number = self.allocate_transaction_number();
-        let path = self.leg_pairs.get(request.path).filter(|path| !path.leg(side).is_local())?;
+        let path = self.leg_pairs.get(request.path).filter(|path| !path.leg(side).is_internal_media_endpoint())?;
         let flow = path.leg(side).flow;
         let via = self.build_via(context, &flow, number);
         let targets = matches!(request.method, "INVITE" | "UPDATE" | "REFER" | "SUBSCRIBE" | "NOTIFY");

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 /// Returns a flow to the same remote address from a listener of this node. A flow through another node's socket, or
 /// between two calls, is returned unchanged.
 pub(crate) fn rebind_flow_to_this_node(flow: Flow, locals: &LocalListeners) -> Flow {
-    if flow.edge != 0 || flow.is_between_calls() { flow } else { locals.replace_flow(&flow, flow.remote) }
+    if flow.edge != 0 || flow.is_between_calls() { flow } else { locals.build_replacement_flow(&flow, flow.remote) }
 }
 
 /// The flow for responses to an INVITE that another node received. If its connection is gone, a new one is opened to

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 /// The next hops of an attempt that holds its channels, CPS and credit, best first.
 ///
-/// An INVITE has no other source of an address, and only [`HeldResources::on_egress_channel_result`] fills this list, so a leg
-/// cannot skip the gate.
+/// An INVITE has no other source of an address, and only [`HeldResources::on_egress_channel_result`] fills this list,
+/// so a leg cannot skip the gate.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GrantedHops(VecDeque<NextHop>);
 
@@ -76,6 +76,13 @@ struct EgressChannelRequest {
     is_unwanted: bool,
 }
 
+/// A channel that an attempt holds.
+#[derive(Clone, Debug)]
+pub(crate) struct EgressChannel {
+    pub(crate) attempt: u32,
+    pub(crate) target: AttemptTarget,
+}
+
 /// The resources held, and the pending requests that may still grant more.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HeldResources {
@@ -84,7 +91,7 @@ pub(crate) struct HeldResources {
     is_admitting: bool,
     payers: Box<[LegPayers]>,
     pub(crate) pools: HeldPools,
-    egress_channels: SmallVec<[(u32, AttemptTarget); 1]>,
+    egress_channels: SmallVec<[EgressChannel; 1]>,
     has_relay_ports: bool,
     egress_requests: SmallVec<[EgressChannelRequest; 1]>,
     awaits_relay_ports: bool,
@@ -134,7 +141,7 @@ impl HeldResources {
         let live = self
             .egress_channels
             .iter()
-            .map(|(attempt, _)| *attempt)
+            .map(|channel| channel.attempt)
             .chain(self.egress_requests.iter().map(|pending| pending.attempt));
         let mut payers = std::mem::take(&mut self.payers).into_vec();
         payers.retain(|leg| keep(leg) || live.clone().any(|attempt| attempt == leg.attempt));
@@ -152,7 +159,7 @@ impl HeldResources {
         let targets = self
             .egress_channels
             .iter()
-            .map(|(_, target)| target)
+            .map(|channel| &channel.target)
             .chain(self.egress_requests.iter().map(|pending| &pending.target));
         let callees = targets.filter_map(AttemptTarget::counted_account);
         callees.chain(self.payers.iter().flat_map(|leg| leg.bill_to.requesters()))
@@ -180,7 +187,7 @@ impl HeldResources {
         if result.is_ok() && is_unwanted {
             effects.push_back(Effect::ReleaseEgress { target });
         } else if result.is_ok() {
-            self.egress_channels.push((attempt, target));
+            self.egress_channels.push(EgressChannel { attempt, target });
         }
         self.prune_payers(|leg| leg.is_answered);
         if is_unwanted { None } else { Some(result.map(|hops| GrantedHops(hops.to_vec().into()))) }
@@ -214,9 +221,9 @@ impl HeldResources {
     }
 
     /// Releases an attempt's channel, if it is still held.
-    pub(crate) fn release_egress(&mut self, effects: &mut VecDeque<Effect>, attempt: u32) {
-        if let Some(at) = self.egress_channels.iter().position(|(number, _)| *number == attempt) {
-            let (_, target) = self.egress_channels.remove(at);
+    pub(crate) fn release_egress_channel(&mut self, effects: &mut VecDeque<Effect>, attempt: u32) {
+        if let Some(at) = self.egress_channels.iter().position(|channel| channel.attempt == attempt) {
+            let target = self.egress_channels.remove(at).target;
             self.prune_payers(|leg| leg.is_answered);
             effects.push_back(Effect::ReleaseEgress { target });
         }
@@ -231,7 +238,7 @@ impl HeldResources {
     }
 
     /// Releases the ingress channel ahead of all queued effects.
-    pub(crate) fn release_ingress_first(&mut self, effects: &mut VecDeque<Effect>) {
+    pub(crate) fn release_ingress_before_other_effects(&mut self, effects: &mut VecDeque<Effect>) {
         self.pools.remove_caller();
         if let Some(from) = self.ingress.take_if(|_| !self.is_admitting) {
             effects.push_front(Effect::ReleaseIngress { from });
@@ -240,7 +247,7 @@ impl HeldResources {
 
     /// Releases all channels.
     pub(crate) fn release_channels(&mut self, effects: &mut VecDeque<Effect>) {
-        for (_, target) in self.egress_channels.drain(..) {
+        for EgressChannel { target, .. } in self.egress_channels.drain(..) {
             effects.push_back(Effect::ReleaseEgress { target });
         }
         self.payers = Box::default();
@@ -250,7 +257,7 @@ impl HeldResources {
 
     /// Requests the release of any allocated relay ports, and returns whether the final media statistics are still to
     /// arrive.
-    pub(crate) fn free_media(&mut self, effects: &mut VecDeque<Effect>) -> bool {
+    pub(crate) fn release_relay_ports(&mut self, effects: &mut VecDeque<Effect>) -> bool {
         if std::mem::take(&mut self.has_relay_ports) {
             self.awaits_media_stats = true;
             effects.push_back(Effect::FreeMedia);
@@ -264,12 +271,12 @@ impl HeldResources {
     }
 
     /// Whether a pending request may still grant a resource that has to be released.
-    pub(crate) fn is_waiting(&self) -> bool {
+    pub(crate) fn has_pending_requests(&self) -> bool {
         self.is_admitting || !self.egress_requests.is_empty() || self.awaits_relay_ports
     }
 
     /// Whether the call holds no channels and no relay ports.
-    pub(crate) fn is_balanced(&self) -> bool {
+    pub(crate) fn is_all_released(&self) -> bool {
         (self.ingress.is_none() || self.is_admitting) && self.egress_channels.is_empty() && !self.has_relay_ports
     }
 
@@ -281,7 +288,7 @@ impl HeldResources {
         has_relay_ports: bool,
     ) -> Self {
         let ingress = admitted.map(AttemptTarget::Trunk);
-        let egress_channels = egress_channels.collect();
+        let egress_channels = egress_channels.map(|(attempt, target)| EgressChannel { attempt, target }).collect();
         let mut resources =
             Self { ingress, egress_channels, payers: payers.into(), has_relay_ports, ..Self::default() };
         resources.prune_payers(|leg| leg.is_answered);
@@ -289,7 +296,7 @@ impl HeldResources {
     }
 
     /// The ingress trunk whose channel is held, for a checkpoint. Calls of a SIP user are counted per node.
-    pub(crate) fn admitted_trunk(&self) -> Option<&Arc<Trunk>> {
+    pub(crate) fn ingress_trunk_with_channel(&self) -> Option<&Arc<Trunk>> {
         if self.is_admitting {
             return None;
         }
@@ -297,20 +304,20 @@ impl HeldResources {
     }
 
     /// All egress channels held, with their attempt numbers.
-    pub(crate) fn acquired_targets(&self) -> &[(u32, AttemptTarget)] {
+    pub(crate) fn held_egress_channels(&self) -> &[EgressChannel] {
         &self.egress_channels
     }
 
     /// The trunks on which channels are held, one entry per channel.
     pub(crate) fn trunks_with_channels(&self) -> impl Iterator<Item = &Arc<Trunk>> {
-        let acquired = self.egress_channels.iter().filter_map(|(_, target)| target.trunk());
+        let acquired = self.egress_channels.iter().filter_map(|channel| channel.target.trunk());
         let acquired = acquired.filter(|trunk| !trunk.is_local_party());
-        self.admitted_trunk().into_iter().chain(acquired)
+        self.ingress_trunk_with_channel().into_iter().chain(acquired)
     }
 
     /// The target whose channel is held for `attempt`.
-    pub(crate) fn acquired_target(&self, attempt: u32) -> Option<&AttemptTarget> {
-        self.egress_channels.iter().find(|(number, _)| *number == attempt).map(|(_, target)| target)
+    pub(crate) fn egress_target_of_attempt(&self, attempt: u32) -> Option<&AttemptTarget> {
+        self.egress_channels.iter().find(|channel| channel.attempt == attempt).map(|channel| &channel.target)
     }
 }
 
@@ -335,10 +342,10 @@ mod tests {
         let mut effects = VecDeque::new();
         resources.note_egress_request(1, AttemptTarget::Trunk(trunk()), None);
         resources.cancel_egress_request(1);
-        assert!(resources.is_waiting());
+        assert!(resources.has_pending_requests());
         assert!(resources.on_egress_channel_result(&mut effects, 1, Ok(SmallVec::new())).is_none());
         assert!(matches!(effects.pop_front(), Some(Effect::ReleaseEgress { .. })));
-        assert!(resources.is_balanced() && !resources.is_waiting());
+        assert!(resources.is_all_released() && !resources.has_pending_requests());
     }
 
     #[test]
@@ -352,14 +359,14 @@ mod tests {
         assert!(resources.on_egress_channel_result(&mut effects, 1, Ok(SmallVec::new())).is_some());
         resources.request_relay_ports(&mut effects, RelayPortRequests::new());
         resources.on_relay_ports_result(true);
-        assert!(!resources.is_balanced());
+        assert!(!resources.is_all_released());
         effects.clear();
         for _ in 0..2 {
-            resources.release_egress(&mut effects, 1);
+            resources.release_egress_channel(&mut effects, 1);
             resources.release_channels(&mut effects);
-            resources.free_media(&mut effects);
+            resources.release_relay_ports(&mut effects);
         }
-        assert!(resources.is_balanced());
+        assert!(resources.is_all_released());
         assert_eq!(effects.len(), 3, "{effects:?}");
     }
 }

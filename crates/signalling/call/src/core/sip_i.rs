@@ -102,7 +102,9 @@ pub(crate) fn read_received_isup(
     }
     core.isup.is_used = true;
     let [from, to] = match attempt {
-        Some(attempt) => [core.resources.acquired_target(attempt).and_then(|it| it.trunk()), callers_trunk(core)],
+        Some(attempt) => {
+            [core.resources.egress_target_of_attempt(attempt).and_then(|it| it.trunk()), callers_trunk(core)]
+        }
         None if message.method() == Method::Cancel && message.to_tag().is_none() => [callers_trunk(core), None],
         None => find_trunks_of_message(core, message),
     };

@@ -111,7 +111,7 @@ impl ServerTransaction {
     }
 
     /// The retransmission of the 2xx that has just been sent, if the request is an INVITE.
-    pub(crate) fn await_ack(
+    pub(crate) fn create_2xx_retransmission(
         &self,
         context: &NodeContextWithTime<'_>,
         bytes: Bytes,
@@ -236,7 +236,7 @@ pub(crate) struct FlowRecovery {
 }
 
 impl FlowRecovery {
-    pub(crate) fn next_fallback(&mut self) -> Option<Flow> {
+    pub(crate) fn take_next_fallback_flow(&mut self) -> Option<Flow> {
         let flow = (!self.fallbacks.is_empty()).then(|| self.fallbacks.remove(0))?;
         self.tried.push(flow);
         Some(flow)
@@ -331,7 +331,7 @@ impl ClientTransaction {
     }
 
     /// Whether this is a pending re-INVITE. The INVITE of a transfer or to a recorder belongs to another dialog.
-    pub(crate) fn is_reinviting(&self) -> bool {
+    pub(crate) fn is_pending_reinvite(&self) -> bool {
         let is_apart =
             matches!(self.purpose, RequestPurpose::Abandoned | RequestPurpose::Setup | RequestPurpose::Siprec);
         self.method == Method::Invite && !is_apart && self.awaits_final_response()
@@ -596,7 +596,7 @@ impl Transactions {
     }
 
     /// Like [`Self::has_unfinished`], without the INVITEs that the call has given up on.
-    pub(crate) fn has_unfinished_for_legs(&self) -> bool {
+    pub(crate) fn has_unfinished_except_abandoned(&self) -> bool {
         self.servers.iter().any(|server| server.is_unfinished())
             || self
                 .clients

@@ -49,14 +49,14 @@ impl TrunkRuleState {
     }
 
     /// What an ended call still needs, to clear a fork that answers late.
-    pub(crate) fn of_ended_call(self) -> Option<Box<Self>> {
+    pub(crate) fn keep_only_leg_rules(self) -> Option<Box<Self>> {
         (!self.legs.is_empty()).then(|| Box::new(Self { recorded: Vec::new(), legs: self.legs }))
     }
 }
 
 impl CommonState {
     /// The headers that rules have copied for the CDR.
-    pub(crate) fn recorded_headers(&self) -> &[RecordedHeader] {
+    pub(crate) fn headers_recorded_for_cdr(&self) -> &[RecordedHeader] {
         self.rules.as_ref().map(|state| &state.recorded[..]).unwrap_or_default()
     }
 

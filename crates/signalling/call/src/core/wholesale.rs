@@ -45,7 +45,7 @@ impl CommonState {
 
     /// Checks whether the call is one of ours that has come back, and moves the vendors that may have returned it to
     /// the end of `plan`.
-    pub(crate) fn check_loop(
+    pub(crate) fn check_loop_and_demote_vendors(
         &mut self,
         context: &NodeContextWithTime<'_>,
         plan: &mut PlannedAttempts,

@@ -22,7 +22,7 @@ pub(crate) fn abandon_invite(
     let attempt = entry.attempt;
     // Release the channel at once if the peer has not responded at all.
     if entry.is_calling() {
-        core.resources.release_egress(&mut core.effects, attempt);
+        core.resources.release_egress_channel(&mut core.effects, attempt);
     }
     send_cancel(core, context, client, reason);
 }
@@ -93,7 +93,7 @@ pub(crate) fn on_response(
     if code < 200 {
         return send_cancel(core, context, about.client, None);
     }
-    core.resources.release_egress(&mut core.effects, about.attempt);
+    core.resources.release_egress_channel(&mut core.effects, about.attempt);
     let abandoned = core.transactions.client_by_id(about.client).and_then(|client| {
         // After a 2xx, another fork may answer too.
         if code < 300 { client.abandoned.clone() } else { client.abandoned.take() }
@@ -124,7 +124,7 @@ pub(crate) fn end_unwanted_fork(
     // The discarded early dialog may have used CSeq numbers for PRACKs.
     leg.dialog.take_over(core.takeover_cseq_gap());
     // A callee repeats its 2xx until the ACK, even after another node's BYE.
-    if let Some(recalled) = core.takeover.find_recalled_invite(client) {
+    if let Some(recalled) = core.takeover.find_cancelled_invite_of_other_node(client) {
         leg.attempt = recalled.attempt;
         return checked_bye::end_former_callee(core, context, leg);
     }

@@ -92,7 +92,10 @@ pub(crate) fn send_2xx(
     let (code, bytes) = trunk_rules::sent_response(core, server, code, bytes);
     let bytes = sip_i::sent_response(core, server, code, bytes);
     core.send_response_without_rules(context, server, code, bytes.clone());
-    let answer = core.transactions.server_by_id(server).and_then(|sent| sent.await_ack(context, bytes, cseq, late));
+    let answer = core
+        .transactions
+        .server_by_id(server)
+        .and_then(|sent| sent.create_2xx_retransmission(context, bytes, cseq, late));
     if let Some(answer) = answer {
         if late.is_some() {
             core.advance_negotiation(0, answer.side, NegotiationEvent::OfferSentInResponse);

@@ -88,7 +88,7 @@ fn replace_early_answer(
         core.leg_pairs[path].is_renegotiated = true;
         core.leg_pairs[path].leg_mut(MediaSide::A).is_outdated = true;
     } else {
-        core.media.copy_sent_sdp_from(MediaSide::B, media);
+        core.media.copy_sent_sdp_and_security_from(MediaSide::B, media);
     }
     core.leg_pairs[path].replace_early_sdp(replacement);
     Ok(answer)

@@ -61,7 +61,7 @@ impl CommonState {
             .transactions
             .clients
             .iter()
-            .filter(|client| client.is_reinviting() && client.purpose.is_in_answered_dialog());
+            .filter(|client| client.is_pending_reinvite() && client.purpose.is_in_answered_dialog());
         let pending: SmallVec<[u32; 2]> = pending.map(|client| client.id).collect();
         for client in pending {
             crate::dialog::abandoned_invite::send_cancel(self, context, client, None);
@@ -70,7 +70,7 @@ impl CommonState {
 
     /// Handles a response to a re-INVITE that crossed the BYE. A 2xx still needs its ACK; a provisional response allows
     /// the pending CANCEL.
-    pub(crate) fn acknowledge_crossed_reinvite(
+    pub(crate) fn ack_or_cancel_crossed_reinvite(
         &mut self,
         context: &NodeContextWithTime<'_>,
         client: u32,

@@ -41,7 +41,7 @@ pub(crate) fn answer_challenge(
     let is_out_of_sequence = code == status::SERVER_INTERNAL_ERROR && core.takeover.may_be_out_of_sequence;
     let skipped_cseq = if is_out_of_sequence { cseq_past_takeover(&sent) } else { None };
     let is_changed = is_challenged || stripped.is_some() || skipped_cseq.is_some();
-    if !is_changed && !transports.is_refused(context, &flow, code, entry.summary.is_within) {
+    if !is_changed && !transports.check_for_udp_fallback(context, &flow, code, entry.summary.is_within) {
         return false;
     }
     let Ok(former) = Message::parse(stripped.unwrap_or(sent)) else { return false };

@@ -12,13 +12,13 @@ use sip::dialog::Dialog;
 use sip::{Message, Method, status};
 use std::time::Duration;
 
-/// How long a BYE to a callee waits for its response: four transmissions over UDP. A needless BYE is harmless, whereas a
-/// missing one lets a carrier go on charging.
+/// How long a BYE to a callee waits for its response: four transmissions over UDP. A needless BYE is harmless, whereas
+/// a missing one lets a carrier go on charging.
 const CHECKED_BYE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Whether the response to an UPDATE shows that its sender has left the call (RFC 3261 §12.2.2). PJSIP, and so Asterisk,
-/// keeps the dialog for 32 s after a BYE, and meanwhile responds with a 500 of its own. Any other 500 may mean an
-/// outdated CSeq in a live dialog.
+/// Whether the response to an UPDATE shows that its sender has left the call (RFC 3261 §12.2.2). PJSIP, and so
+/// Asterisk, keeps the dialog for 32 s after a BYE, and meanwhile responds with a 500 of its own. Any other 500 may
+/// mean an outdated CSeq in a live dialog.
 #[must_use]
 pub fn shows_ended_dialog(response: &Message) -> bool {
     match response.code() {
@@ -43,10 +43,11 @@ impl CheckedBye {
 
 /// Ends the leg on `side`. If the takeover's re-INVITE is open, its response tells whether the party has left.
 pub(crate) fn end_leg(core: &mut CommonState, context: &NodeContextWithTime<'_>, side: MediaSide, why: &ByeReason) {
-    let is_peer = core.leg(side).is_some_and(|leg| !leg.has_hung_up && !leg.is_local()) && !core.is_linked(side);
+    let is_peer = core.leg(side).is_some_and(|leg| !leg.has_hung_up && !leg.is_internal_media_endpoint())
+        && !core.is_linked_to_other_call(side);
     let mut client = None;
     if is_peer {
-        let mut open = core.transactions.clients.iter().filter(|client| client.is_reinviting());
+        let mut open = core.transactions.clients.iter().filter(|client| client.is_pending_reinvite());
         client = open.find(|client| client.purpose == RequestPurpose::AfterTakeover(side)).map(|client| client.id);
     }
     if is_peer && client.is_none() {
@@ -61,7 +62,7 @@ pub(crate) fn end_leg(core: &mut CommonState, context: &NodeContextWithTime<'_>,
 
 /// Ends an early dialog that the call's previous node had with a callee, in case the callee has answered that node.
 pub(crate) fn end_former_callee(core: &mut CommonState, context: &NodeContextWithTime<'_>, mut leg: Leg) {
-    core.takeover.stop_adopting_dialogs(&leg.dialog);
+    core.takeover.remove_adoptable_dialog(&leg.dialog);
     let credentials = core.credentials_for(&leg);
     let request = (Method::Update, RequestPurpose::FireAndForget);
     let client = core.send_request_on_detached_leg(context, (MediaSide::B, leg.clone()), request, credentials);

@@ -56,10 +56,10 @@ pub(crate) fn forward_request(
     if message.to_tag().is_none() && !prepare_replacement(core, context, incoming) {
         return;
     }
-    if method == Method::Invite && !message.has_sdp() && core.needs_offer(side.other()) {
+    if method == Method::Invite && !message.has_sdp() && core.forbids_late_offer(side.other()) {
         return local::offer_for_peer(core, context, incoming);
     }
-    let is_prack_answer = method == Method::Prack && core.media.open_offer() == Some(side.other());
+    let is_prack_answer = method == Method::Prack && core.media.side_with_open_offer() == Some(side.other());
     let sdp = match rewrite_request_sdp(core, incoming, is_prack_answer) {
         Ok(sdp) => sdp,
         Err(error) => {
@@ -67,7 +67,7 @@ pub(crate) fn forward_request(
             return offers::checkpoint_rejection(core);
         }
     };
-    if core.leg_pairs[path].leg(side.other()).is_local() {
+    if core.leg_pairs[path].leg(side.other()).is_internal_media_endpoint() {
         return local::answer_for_player(core, context, incoming, sdp);
     }
     let has_offer = sdp.is_some() && !is_prack_answer;
@@ -127,7 +127,7 @@ fn identity_of_sender(
 ) -> Option<ConnectedIdentity> {
     let leg = match message.to_tag() {
         None => &core.change.replacement.as_ref()?.leg,
-        Some(_) if core.is_linked(*side) => core.leg(*side)?,
+        Some(_) if core.is_linked_to_other_call(*side) => core.leg(*side)?,
         Some(_) => return None,
     };
     let identity = ConnectedIdentity::new(core, context, leg, side.other())?;
@@ -177,7 +177,7 @@ pub(crate) fn forward_response(
 ) {
     let code = message.code().unwrap_or(0);
     let (Some(request), 200..) = (core.unanswered_request(server), code) else {
-        return core.acknowledge_crossed_reinvite(context, client, message);
+        return core.ack_or_cancel_crossed_reinvite(context, client, message);
     };
     if code >= 300 {
         return handle_failure(core, context, client, &request, message);
@@ -271,7 +271,7 @@ fn removes_all_streams(request: &Message) -> bool {
 }
 
 fn has_open_offer(core: &CommonState, request: &IncomingRequest) -> bool {
-    core.media.open_offer() == Some(request.side) && request.message.has_sdp()
+    core.media.side_with_open_offer() == Some(request.side) && request.message.has_sdp()
 }
 
 /// Closes the offer of a request that has failed, if it has one. Returns whether it only refreshes the session.
@@ -344,10 +344,10 @@ pub(crate) fn forward_late_answer(
     message: &Message,
 ) {
     // A callee that has answered our own offer expects no SDP in the ACK, and learns the caller's choice afterwards.
-    let is_settled = core.has_made_offer()
+    let is_settled = core.has_generated_offer_for_callee()
         && core.transactions.client_by_id(client).is_some_and(|it| it.purpose == RequestPurpose::Setup);
     if is_settled {
-        core.media.settle_own_offer();
+        core.media.store_open_offer_as_callee_answer();
         core.change.reinvite = Some(TransferReinvite::optional_update(side.other(), context.now.mono));
     }
     let other = side.other();
@@ -355,7 +355,7 @@ pub(crate) fn forward_late_answer(
     let earlier_effects = core.effects.len();
     let answered = rewrite_sdp_answer(core, side, message);
     let other_leg = core.leg_pairs[0].leg_mut(other);
-    if client == local::OWN_OFFER_TRANSACTION_ID && !other_leg.is_local() {
+    if client == local::OWN_OFFER_TRANSACTION_ID && !other_leg.is_internal_media_endpoint() {
         // That party has had no part in this exchange, which may have begun or ended a hold.
         other_leg.is_outdated |= core.media.last_sent_sdp(other) != before;
     }

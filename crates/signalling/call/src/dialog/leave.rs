@@ -34,7 +34,7 @@ impl CommonState {
 
     /// Detaches the transactions of a leg that ended while the call continues, so that they cannot affect its
     /// replacement, and releases its channel.
-    pub(crate) fn forget_leg(&mut self, context: &NodeContextWithTime<'_>, side: MediaSide) {
+    pub(crate) fn release_departed_leg(&mut self, context: &NodeContextWithTime<'_>, side: MediaSide) {
         for client in &mut self.transactions.clients {
             if client.side == side && client.purpose.is_in_answered_dialog() {
                 client.purpose = RequestPurpose::FireAndForget;
@@ -51,7 +51,7 @@ impl CommonState {
         // A party that joined through Replaces holds no channel, so nothing is released for it.
         match self.leg_pairs[0].leg(side).attempt {
             0 => self.resources.release_ingress_channel(&mut self.effects),
-            attempt => self.resources.release_egress(&mut self.effects, attempt),
+            attempt => self.resources.release_egress_channel(&mut self.effects, attempt),
         }
     }
 
@@ -75,7 +75,7 @@ impl CommonState {
             }
         }
         let party = self.party_on_side(side);
-        self.forget_leg(context, side);
+        self.release_departed_leg(context, side);
         let leg = self.leg_pairs[0].leg_mut(side);
         leg.has_hung_up = true;
         leg.joined_party = party.map(Box::new);

@@ -19,14 +19,14 @@ const PAUSE_REPORT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of the report to `side`, if that is a linked call and there has been a pause.
 fn report_to(core: &CommonState, side: MediaSide) -> Option<RecordingPauseReportState> {
-    let report = core.media.pauses()?.reports[side.index()];
+    let report = core.media.recording_pauses()?.reports[side.index()];
     let flow = core.leg_pairs.first()?.leg(side).flow;
     (flow.is_between_calls() && flow != ANNOUNCEMENT_PSEUDO_FLOW).then_some(report)
 }
 
 /// Whether the linked calls have applied this call's pauses.
 pub(crate) fn is_confirmed(core: &CommonState) -> bool {
-    core.media.have_members_paused()
+    core.media.have_members_applied_recording_pauses()
         && SIDES
             .into_iter()
             .filter_map(|side| report_to(core, side))
@@ -46,7 +46,7 @@ pub(crate) fn send_due_reports(core: &mut CommonState, context: &NodeContextWith
             None | Some(RecordingPauseReportState::Confirmed) => continue,
             Some(RecordingPauseReportState::RetryAt(at)) if context.now.mono < at => continue,
             Some(RecordingPauseReportState::RetryAt(_)) => {
-                core.media.pauses_mut().reports[side.index()] = RecordingPauseReportState::Due
+                core.media.recording_pauses_mut().reports[side.index()] = RecordingPauseReportState::Due
             }
             Some(RecordingPauseReportState::Due | RecordingPauseReportState::Sent(_)) => {}
         }
@@ -60,7 +60,7 @@ pub(crate) fn send_due_reports(core: &mut CommonState, context: &NodeContextWith
         }
         let body = core
             .media
-            .pauses_mut()
+            .recording_pauses_mut()
             .pauses_to_report_to(side)
             .fold(RECORDING_PAUSE_REPORT_PREFIX.to_owned(), |body, name| body + name.as_str() + "\n");
         let request = OutgoingDialogRequest::new(context, "OPTIONS", RequestPurpose::FireAndForget, body.as_bytes());
@@ -70,7 +70,7 @@ pub(crate) fn send_due_reports(core: &mut CommonState, context: &NodeContextWith
             OutgoingDialogRequest { content_type: "text/plain", ..request },
             |_| {},
         ) {
-            core.media.pauses_mut().reports[side.index()] = RecordingPauseReportState::Sent(client);
+            core.media.recording_pauses_mut().reports[side.index()] = RecordingPauseReportState::Sent(client);
             // A node that takes over must use a higher CSeq number.
             core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
@@ -91,7 +91,7 @@ pub(crate) fn on_response(
         } else {
             RecordingPauseReportState::RetryAt(context.now.mono + PAUSE_REPORT_RETRY_INTERVAL)
         };
-        core.media.pauses_mut().reports[side.index()] = report;
+        core.media.recording_pauses_mut().reports[side.index()] = report;
     }
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn on_request(core: &mut CommonState, side: MediaSide, request: &Mess
     }
     // The linked call may have been taken over from a checkpoint that lacks the last report.
     if matches!(request.method(), Method::Invite | Method::Update) && report_to(core, side).is_some() {
-        core.media.pauses_mut().reports[side.index()] = RecordingPauseReportState::Due;
+        core.media.recording_pauses_mut().reports[side.index()] = RecordingPauseReportState::Due;
     }
     let body = request.body();
     let text = if request.method() == Method::Options { std::str::from_utf8(&body).ok() } else { None };

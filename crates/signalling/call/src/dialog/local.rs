@@ -55,7 +55,7 @@ pub(crate) fn answer_request(
 /// Whether a re-INVITE only says that the linked call has moved. Our party may have audio but get no SIP, so it is not
 /// asked. A further linked call is, because the request also withdraws a report of silence.
 fn is_move_of_link(core: &CommonState, IncomingRequest { side, message, .. }: &IncomingRequest) -> bool {
-    (core.is_linked(*side) && !core.is_linked(side.other()))
+    (core.is_linked_to_other_call(*side) && !core.is_linked_to_other_call(side.other()))
         && message.to_tag().is_some()
         && message.get(Name::Subject) == Some(TAKEOVER_REINVITE_SUBJECT)
         && message.sdp().is_some_and(|offer| core.media.is_repeated_takeover_offer(*side, &offer))
@@ -67,7 +67,7 @@ pub(crate) fn answer_prack(core: &mut CommonState, context: &NodeContextWithTime
     let Some(sdp) = message.sdp() else { return send_response(core, context, request, None, None, None) };
     if core.leg_pairs[path].leg(side).negotiation == Negotiation::AwaitingAnswer {
         core.advance_negotiation(path, side, NegotiationEvent::AnswerReceived);
-        core.media.settle_own_offer();
+        core.media.store_open_offer_as_callee_answer();
         // After an unusable answer the offer stays open, and the 2xx repeats it.
         let _ = core.media.process_answer(&mut core.effects, side, &sdp, true, true);
         return send_response(core, context, request, None, None, None);
@@ -79,7 +79,7 @@ pub(crate) fn answer_prack(core: &mut CommonState, context: &NodeContextWithTime
 
 /// Answers an INVITE without SDP that cannot be forwarded with an offer of the other party's current session.
 pub(super) fn offer_for_peer(core: &mut CommonState, context: &NodeContextWithTime<'_>, request: &IncomingRequest) {
-    match core.media.offer_current_sdp_before_asking(request.side.other()) {
+    match core.media.offer_current_sdp_resuming_inactive(request.side.other()) {
         Ok(offer) => send_response(core, context, request, None, Some(offer), Some(OWN_OFFER_TRANSACTION_ID)),
         Err(error) => core.reject_unacceptable_sdp(context, request.server, error),
     }

@@ -130,9 +130,9 @@ fn concerns_one_leg(core: &CommonState, request: &IncomingRequest) -> bool {
     let Some(offer) = message.sdp() else { return false };
     let has_other_content = message.body().len() != offer.len() || message.get_other("Geolocation").is_some();
     // Over a link, a re-INVITE also reports a new party.
-    let needs_reinvite =
-        core.is_linked(side) || (local::has_identity(message) && !core.leg_pairs[path].leg(side.other()).allows_update);
-    !has_other_content && !needs_reinvite && core.media.concerns_one_leg(side, &offer)
+    let needs_reinvite = core.is_linked_to_other_call(side)
+        || (local::has_identity(message) && !core.leg_pairs[path].leg(side.other()).allows_update);
+    !has_other_content && !needs_reinvite && core.media.is_offer_redundant_for_other_leg(side, &offer)
 }
 
 fn answer_at_relay(
@@ -148,7 +148,7 @@ fn answer_at_relay(
         return Ok(());
     }
     // An offer of ours would keep the leg busy until the ACK, and would displace one that is open on the other leg.
-    if obstacle != Some(Obstacle::OtherLegUnavailable) || core.media.open_offer().is_some() {
+    if obstacle != Some(Obstacle::OtherLegUnavailable) || core.media.side_with_open_offer().is_some() {
         return Err(SdpError::NoOffer);
     }
     local::offer_for_peer(core, context, request);

@@ -28,7 +28,7 @@ impl CommonState {
         // An unparsable offer is rejected later, when it would be forwarded.
         let Some((side, offer)) = offer else { return Some(event) };
         let heard = self.signalling_address_of(side).unwrap_or(peers[side.index()]);
-        peers[side.index()] = context.locals.media_peer(heard, party_media_address(heard, Some(&offer)));
+        peers[side.index()] = context.locals.peer_ip_for_media_routing(heard, party_media_address(heard, Some(&offer)));
         let ports = self.media.needed_ports(offer.media_count(), peers);
         if context.locals.routes.is_none() && ports.iter().flatten().all(RelayPortRequest::can_keep_advertised_address)
         {
@@ -67,12 +67,13 @@ impl CommonState {
     }
 
     /// Makes a pending [`RelayReachabilityCheck`] of a connected call, unless the session is being changed.
-    pub(crate) fn check_ports(&mut self, context: &NodeContextWithTime<'_>) {
+    pub(crate) fn start_relay_reachability_check(&mut self, context: &NodeContextWithTime<'_>) {
         let Some(RelayReachabilityCheck { side, is_requested: false, checks_both }) = self.change.port_check else {
             return;
         };
-        let is_changing =
-            self.change.reinvite.is_some() || self.change.transfer.is_some() || self.media.open_offer().is_some();
+        let is_changing = self.change.reinvite.is_some()
+            || self.change.transfer.is_some()
+            || self.media.side_with_open_offer().is_some();
         if is_changing || self.resources.awaits_relay_ports() {
             return;
         }
@@ -91,14 +92,14 @@ impl CommonState {
         side: MediaSide,
         ours: IpAddr,
     ) -> IpAddr {
-        let leg = self.leg(side).filter(|leg| !leg.is_local() && !leg.flow.is_between_calls());
+        let leg = self.leg(side).filter(|leg| !leg.is_internal_media_endpoint() && !leg.flow.is_between_calls());
         if context.locals.routes.is_none() {
             return ours;
         }
         let Some(leg) = leg else { return ours };
         let heard = leg.flow.remote.ip();
         let sdp = if leg.is_behind_nat { None } else { self.media.last_received_description(side) };
-        let peer = context.locals.media_peer(heard, party_media_address(heard, sdp.as_ref()));
+        let peer = context.locals.peer_ip_for_media_routing(heard, party_media_address(heard, sdp.as_ref()));
         if peer.is_ipv4() == ours.is_ipv4() { peer } else { ours }
     }
 
@@ -137,7 +138,7 @@ impl CommonState {
     /// Frees ports allocated for a leg that was never established, if the call's media bypasses the relay.
     pub(crate) fn free_spare_ports(&mut self) {
         if self.resources.has_relay_ports() && self.media.bypasses_relay() {
-            self.resources.free_media(&mut self.effects);
+            self.resources.release_relay_ports(&mut self.effects);
         }
     }
 }

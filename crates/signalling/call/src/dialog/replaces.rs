@@ -144,7 +144,7 @@ fn find_ringing_party(core: &CommonState, replaces: &Replaces<'_>) -> Option<(Me
     let client = invites.find(|client| client.request.as_ref().and_then(SentRequest::message).is_some_and(is_named))?;
     Some((
         client.side,
-        TrunkOrUser::from_attempt_target(core.resources.acquired_target(client.attempt)?).account_name(),
+        TrunkOrUser::from_attempt_target(core.resources.egress_target_of_attempt(client.attempt)?).account_name(),
     ))
 }
 

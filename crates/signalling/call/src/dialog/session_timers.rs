@@ -65,7 +65,7 @@ pub(crate) fn on_timer(core: &mut CommonState, context: &NodeContextWithTime<'_>
 fn send_refresh(core: &mut CommonState, context: &NodeContextWithTime<'_>, side: MediaSide) {
     let body = core.media.last_sent_sdp(side);
     let is_other_outdated = core.leg(side.other()).is_some_and(|leg| leg.is_outdated && !leg.has_hung_up);
-    let may_reinvite = core.may_offer(0, side) && core.media.open_offer().is_none() && !is_other_outdated;
+    let may_reinvite = core.may_offer(0, side) && core.media.side_with_open_offer().is_none() && !is_other_outdated;
     let Some(leg) = core.leg_pairs.first_mut().map(|path| path.leg_mut(side)) else { return };
     let Some(timer) = leg.timer.as_mut() else { return };
     let updates = leg.allows_update;

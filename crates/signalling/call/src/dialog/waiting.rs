@@ -40,7 +40,7 @@ fn blocks_replacement(core: &CommonState, side: MediaSide) -> bool {
         || (is_caller && core.transactions.unacknowledged_answer(side).is_some())
         || core.takeover.is_leg_unmoved.contains(&true)
         || !core.may_offer(0, side.other())
-        || core.media.open_offer().is_some()
+        || core.media.side_with_open_offer().is_some()
 }
 
 fn obstacle_on_other_leg(core: &CommonState, path: usize, side: MediaSide) -> Option<Obstacle> {
@@ -64,7 +64,7 @@ fn obstacle_on_other_leg(core: &CommonState, path: usize, side: MediaSide) -> Op
             let is_busy = !core.may_offer(path, side)
                 || (side == MediaSide::A && reliability::awaits_prack_of_sdp(core))
                 || core.takeover.is_leg_unmoved[side.index()]
-                || core.media.open_offer().is_some();
+                || core.media.side_with_open_offer().is_some();
             is_busy.then_some(Obstacle::OtherLegBusy)
         }
     }

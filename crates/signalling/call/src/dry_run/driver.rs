@@ -87,11 +87,17 @@ fn run_invite(cx: &NodeContext<'_>, now: Now, invite: Option<Message>, flow: Flo
     progress.into_result()
 }
 
+struct DialledTarget {
+    target: AttemptTarget,
+    /// Whether the node has a listener for it.
+    is_reachable: bool,
+}
+
 /// What a call has done so far.
 #[derive(Default)]
 struct DryRunProgress {
-    /// The target of the latest attempt, and whether the node has a listener for it.
-    target: Option<(AttemptTarget, bool)>,
+    /// The target of the latest attempt.
+    target: Option<DialledTarget>,
     is_turned_away: bool,
     /// The final response to the caller.
     rejection: Option<u16>,
@@ -110,7 +116,7 @@ impl DryRunProgress {
             Effect::AcquireEgress { attempt, target, .. } => {
                 let hops = peer::find_hops(cx.locals, &target);
                 let is_reachable = hops.iter().any(|hop| peer::has_listener(cx.locals, target.trunk(), hop));
-                self.target = Some((target, is_reachable));
+                self.target = Some(DialledTarget { target, is_reachable });
                 let result = if hops.is_empty() { Err(ChannelRefusal::Unresolvable) } else { Ok(hops) };
                 return Some(Input::EgressAcquired { attempt, result });
             }
@@ -126,7 +132,9 @@ impl DryRunProgress {
             }
             Effect::Send { bytes, outline: summary, .. } if summary.method == Method::Invite => match summary.code {
                 None => {
-                    self.end = Some(self.target.take().map_or(DryRunEnd::Accepted, |(to, _)| DryRunEnd::Offered(to)))
+                    self.end = Some(
+                        self.target.take().map_or(DryRunEnd::Accepted, |dialled| DryRunEnd::Offered(dialled.target)),
+                    )
                 }
                 Some(status::UNAUTHORIZED) => {
                     let challenge = Message::parse(bytes).ok().and_then(|response| Challenge::choose(&response));
@@ -149,8 +157,12 @@ impl DryRunProgress {
         let Some(code) = self.rejection else { return DryRunEnd::Accepted };
         let reason = self.last_row.as_ref().map_or_else(|| sip::status::reason(code), |row| &row.reason);
         let reason = match &self.target {
-            Some((target, false)) => format!("{}: {}", peer::describe_target(target), peer::NO_LISTENER_REASON),
-            Some((target, true)) => format!("{}: {reason}", peer::describe_target(target)),
+            Some(DialledTarget { target, is_reachable: false }) => {
+                format!("{}: {}", peer::describe_target(target), peer::NO_LISTENER_REASON)
+            }
+            Some(DialledTarget { target, is_reachable: true }) => {
+                format!("{}: {reason}", peer::describe_target(target))
+            }
             None => reason.to_owned(),
         };
         DryRunEnd::Rejected { code, reason }

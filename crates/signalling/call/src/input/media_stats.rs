@@ -27,7 +27,8 @@ pub struct MediaSideStats {
     pub unsent: u32,
     /// Interarrival jitter in milliseconds (RFC 3550 §6.4.1).
     pub jitter_ms: f32,
-    /// Estimated listening quality apart from gaps, 1.0–4.5 (ITU-T G.107), 0 if unknown. See [`MediaStats::mos_including_gaps`].
+    /// Estimated listening quality apart from gaps, 1.0–4.5 (ITU-T G.107), 0 if unknown. See
+    /// [`MediaStats::mos_including_gaps`].
     pub mos: f32,
     /// The total of its [`AudioGaps`], in milliseconds.
     pub silent_ms: u32,

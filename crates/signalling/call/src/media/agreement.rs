@@ -34,7 +34,7 @@ impl Media {
             if self.bypasses_relay() { session.media(stream).and_then(|media| media.rtp_address()) } else { None }
         };
         // A transcoded leg's codec does not concern the other party.
-        let audio = self.per_leg_services().and_then(|services| self.current_audio(services));
+        let audio = self.per_leg_services().and_then(|services| self.current_engine_audio_config(services));
         let is_transcoded = audio.is_some_and(|audio| audio.transcoded.is_some());
         let term = |stream| {
             let agreed = negotiated(&offer, &answer, stream)?;
@@ -56,15 +56,20 @@ impl Media {
     /// Whether an offer changes nothing for the other side: it only refreshes the session, or changes an address that
     /// the relay hides.
     pub(crate) fn changes_nothing_for_peer(&self, side: MediaSide, body: &Bytes) -> bool {
-        self.is_unchanged(side, body, |a, b| a.formats().eq(b.formats()) && a.payloads().eq(b.payloads()))
+        self.is_offer_unchanged_for_peer(side, body, |a, b| {
+            a.formats().eq(b.formats()) && a.payloads().eq(b.payloads())
+        })
     }
 
-    /// Like [`Self::changes_nothing_for_peer`], for the offer of a takeover, which omits the codecs that were not negotiated.
+    /// Like [`Self::changes_nothing_for_peer`], for the offer of a takeover, which omits the codecs that were not
+    /// negotiated.
     pub(crate) fn is_repeated_takeover_offer(&self, side: MediaSide, body: &Bytes) -> bool {
-        self.is_unchanged(side, body, |before, now| now.payloads().all(|kept| before.payloads().any(|it| it == kept)))
+        self.is_offer_unchanged_for_peer(side, body, |before, now| {
+            now.payloads().all(|kept| before.payloads().any(|it| it == kept))
+        })
     }
 
-    fn is_unchanged(
+    fn is_offer_unchanged_for_peer(
         &self,
         side: MediaSide,
         body: &Bytes,
@@ -75,10 +80,11 @@ impl Media {
         else {
             return false;
         };
-        self.is_same_for_peer(&before, &self.align_offer(side, &now).unwrap_or(now), keeps_codecs)
+        self.is_same_for_peer(&before, &self.reorder_dtls_offer_streams(side, &now).unwrap_or(now), keeps_codecs)
     }
 
-    /// Whether two SDPs of a party differ at most in addresses and keys that the relay hides, and as `keeps_codecs` allows.
+    /// Whether two SDPs of a party differ at most in addresses and keys that the relay hides, and as `keeps_codecs`
+    /// allows.
     pub(super) fn is_same_for_peer(
         &self,
         before: &SessionDescription,
@@ -125,7 +131,7 @@ impl Media {
         // The offer may have new keys.
         let offer = SessionDescription::from_bytes(body.clone()).ok()?;
         let other = self.last_received_description(side.other())?;
-        let offer = self.align_offer(side, &offer).unwrap_or(offer);
+        let offer = self.reorder_dtls_offer_streams(side, &offer).unwrap_or(offer);
         self.complete_exchange(effects, side, &offer, other.body()).ok()
     }
 
@@ -137,9 +143,9 @@ impl Media {
         self.process_parsed_offer(from, Arc::new(received)).ok()
     }
 
-    /// Like [`Self::offer_current_sdp`], if `from` is only asked afterwards. After a refresh or a takeover it is unknown
-    /// who made a stream inactive, so the offer always lets the other party resume it.
-    pub(crate) fn offer_current_sdp_before_asking(&mut self, from: MediaSide) -> Result<Bytes, SdpError> {
+    /// Like [`Self::offer_current_sdp`], if `from` is only asked afterwards. After a refresh or a takeover it is
+    /// unknown who made a stream inactive, so the offer always lets the other party resume it.
+    pub(crate) fn offer_current_sdp_resuming_inactive(&mut self, from: MediaSide) -> Result<Bytes, SdpError> {
         let received = self.last_received_description(from).ok_or(SdpError::NoOffer)?;
         let holds = received.live_audio().is_some_and(|(_, audio)| audio.direction() == MediaDirection::SendOnly);
         self.process_parsed_offer(from, Arc::new(if holds { received } else { resumed(received) }))

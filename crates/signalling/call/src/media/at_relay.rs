@@ -25,7 +25,7 @@ pub(crate) struct RelayAnswer {
 impl Media {
     /// Whether forwarding an offer would give the other party the same SDP as forwarding its sender's last one. With
     /// the relay, codecs that are not in use do not count: a PBX drops or adds them when it moves its audio.
-    pub(crate) fn concerns_one_leg(&self, side: MediaSide, body: &Bytes) -> bool {
+    pub(crate) fn is_offer_redundant_for_other_leg(&self, side: MediaSide, body: &Bytes) -> bool {
         let (Some(before), Ok(now)) =
             (self.last_received_description(side), SessionDescription::from_bytes(body.clone()))
         else {
@@ -34,7 +34,7 @@ impl Media {
         if self.bypasses_relay() {
             return bypass::has_same_content(before.body(), body);
         }
-        let now = self.align_offer(side, &now).unwrap_or(now);
+        let now = self.reorder_dtls_offer_streams(side, &now).unwrap_or(now);
         let (before, now) = self.reduce_to_codec_in_use(side, &before, &now).unwrap_or((before, now));
         if !self.is_same_for_peer(&before, &now, |before, now| before.payloads().eq(now.payloads())) {
             return false;
@@ -83,21 +83,22 @@ impl Media {
             return Err(SdpError::NoOffer);
         }
         let received = SessionDescription::from_bytes(copy_body(body))?;
-        let offer = self.align_offer(side, &received).unwrap_or_else(|| received.clone());
+        let offer = self.reorder_dtls_offer_streams(side, &received).unwrap_or_else(|| received.clone());
         let has_streams = has_live_stream(&offer);
-        let changes_session = has_streams && !self.concerns_one_leg(side, body);
+        let changes_session = has_streams && !self.is_offer_redundant_for_other_leg(side, body);
         let is_assumed = changes_session || is_other_outdated || !has_streams;
         // A stream with port 0 is answered with port 0 (RFC 3264 §8.2).
-        let answer = if has_streams { self.assume_answer(side, &offer, is_assumed)? } else { offer.clone() };
-        let sdp = self.write_answer_in_layout(side, &offer, &answer, Some(&received))?;
+        let answer =
+            if has_streams { self.predict_other_party_answer(side, &offer, is_assumed)? } else { offer.clone() };
+        let sdp = self.write_answer_in_offered_stream_order(side, &offer, &answer, Some(&received))?;
         self.set_received_sdp(side, &offer, true);
         let mut effects = VecDeque::new();
         if is_assumed {
-            self.update_media(&mut effects, side, (&offer, &answer));
+            self.configure_relay_and_engine(&mut effects, side, (&offer, &answer));
         } else {
             self.configure_new_relay(&mut effects, self.ports.clone());
         }
-        out.extend(effects.into_iter().filter(|effect| !effect.updates_side(side.other())));
+        out.extend(effects.into_iter().filter(|effect| !effect.configures_relay_for_side(side.other())));
         // The other party's answer to an offer that is under way must not bring back the previous address.
         if let Some(pending) = self.offer.as_mut().filter(|pending| pending.from == side) {
             pending.session = Arc::new(offer);
@@ -106,7 +107,7 @@ impl Media {
     }
 
     /// The answer that the other party would give. With `is_changed`, it ends a hold that it has only accepted.
-    fn assume_answer(
+    fn predict_other_party_answer(
         &self,
         side: MediaSide,
         offer: &SessionDescription,
@@ -165,7 +166,7 @@ impl Media {
         let others = SessionDescription::from_bytes(other_offer.clone())?;
         let has_same_streams = offer.medias().map(|it| it.kind()).eq(others.medias().map(|it| it.kind()));
         let former = self.legs[other.index()].remote.clone().ok_or(SdpError::NoOffer)?;
-        if !has_same_streams || self.open_offer().is_some() {
+        if !has_same_streams || self.side_with_open_offer().is_some() {
             return Err(SdpError::NoOffer);
         }
         let mut next = self.clone();
@@ -182,8 +183,8 @@ impl Media {
     }
 
     /// Answers the offer `body` of a callee whose `early` answer the other party has not got, or cannot keep.
-    /// `standing` is the other party's offer; `None` if the callee has had one of ours. [`Self::last_sent_sdp`] is then our
-    /// answer. Returns the SDP that replaces `early`.
+    /// `standing` is the other party's offer; `None` if the callee has had one of ours. [`Self::last_sent_sdp`] is then
+    /// our answer. Returns the SDP that replaces `early`.
     ///
     /// # Errors
     /// Fails if the two offers have no codec in common, or if only the other party could choose a key.
@@ -207,7 +208,7 @@ impl Media {
             None => {
                 let own = Arc::new(self.own_offer_template()?);
                 let replacement =
-                    self.without_callers_keys(|media| media.answer_from_standing_offer(side, &offer, own))?;
+                    self.run_with_caller_srtp_optional(|media| media.answer_from_standing_offer(side, &offer, own))?;
                 self.take_pending_offer();
                 replacement
             }
@@ -217,7 +218,7 @@ impl Media {
     }
 
     /// Takes from `negotiated`, a copy of this media, only what it has sent to `side`.
-    pub(crate) fn copy_sent_sdp_from(&mut self, side: MediaSide, negotiated: Self) {
+    pub(crate) fn copy_sent_sdp_and_security_from(&mut self, side: MediaSide, negotiated: Self) {
         self.legs[side.index()].local = negotiated.legs[side.index()].local.clone();
         self.security = negotiated.security;
     }

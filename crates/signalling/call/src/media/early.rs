@@ -31,7 +31,7 @@ impl Media {
     }
 
     /// Leaves the relay as it is for the offer just made, because several parties are called and none may be heard.
-    pub(crate) fn omit_early_media(&mut self) {
+    pub(crate) fn discard_early_relay_updates(&mut self) {
         self.early_relay_updates = Vec::new();
     }
 
@@ -43,7 +43,7 @@ impl Media {
         offer: &SessionDescription,
         to_new: bool,
     ) -> Vec<RelayStreamUpdate> {
-        let passes = !to_new || self.is_plain(from.other(), offer);
+        let passes = !to_new || self.is_certain_to_be_unencrypted(from.other(), offer);
         let [sent, received] = self.sdp_with_active_keys(from);
         let live = offer.medias().enumerate().take(self.ports.len()).filter(|(_, media)| !media.is_rejected());
         let audio = sent.as_ref().and_then(|_| offer.live_audio()).map(|(index, _)| index);

@@ -54,7 +54,7 @@ impl EngineAudioConfig {
 
 impl AudioServicesBridge {
     /// Follows a new SDP negotiation, which also ends any early media of ours.
-    pub(super) fn follow_negotiation(&mut self, effects: &mut VecDeque<Effect>, audio: Option<&EngineAudioConfig>) {
+    pub(super) fn apply_negotiated_audio(&mut self, effects: &mut VecDeque<Effect>, audio: Option<&EngineAudioConfig>) {
         self.has_audio = audio.is_some();
         self.is_opaque = audio.is_some_and(EngineAudioConfig::has_undecodable_codec);
         (self.held_party, self.receives) = audio.map_or((None, [true; 2]), |audio| (audio.held_party, audio.receives));
@@ -170,7 +170,7 @@ impl Media {
         let [of_a, of_b] = &services.profiles;
         let legs = [LegAudioNegotiation::new(of_a, to_a?, a)?, LegAudioNegotiation::new(of_b, to_b?, b)?];
         let digits = legs.each_ref().map(LegAudioNegotiation::digit_method);
-        let converts = (services.converts_digits() || services.interrupts_party())
+        let converts = (services.converts_digits() || services.has_interrupted_party())
             && discriminant(&digits[0]) != discriminant(&digits[1]);
         let leg = |index: usize| NegotiatedLeg {
             formats: legs[index].receivable_formats(&legs[1 - index]),
@@ -197,12 +197,12 @@ impl Media {
         let warns = SIDES.into_iter().any(|to| bridge.playback_purpose(to) == Some(PlaybackPurpose::Warning));
         let plays = held_party.is_some()
             || services.has_local_party()
-            || services.interrupts_party()
+            || services.has_interrupted_party()
             || warns
             || !links.is_empty();
         let is_passive =
             !(plays || differ || converts || has_info || (has_two_clocks && services.negotiates_per_leg()));
-        let needs_engine = !is_passive || bridge.is_shared();
+        let needs_engine = !is_passive || bridge.has_recording_or_members();
         let pause = bridge.unpaused_recordings();
         let stream = u8::try_from(stream).ok()?;
         let is_paused = pause.is_some();
@@ -230,7 +230,7 @@ impl Media {
     }
 
     /// The audio of the negotiated session.
-    pub(super) fn current_audio(&self, services: &MediaServices) -> Option<EngineAudioConfig> {
+    pub(super) fn current_engine_audio_config(&self, services: &MediaServices) -> Option<EngineAudioConfig> {
         self.plan_engine_audio(
             services,
             [&self.last_received_description(MediaSide::A)?, &self.last_received_description(MediaSide::B)?],
@@ -238,7 +238,13 @@ impl Media {
     }
 
     /// Has the local party on `side` exchange its audio with the conference room `name`.
-    pub(crate) fn set_room(&mut self, effects: &mut VecDeque<Effect>, side: MediaSide, name: &str, is_muted: bool) {
+    pub(crate) fn join_conference_room(
+        &mut self,
+        effects: &mut VecDeque<Effect>,
+        side: MediaSide,
+        name: &str,
+        is_muted: bool,
+    ) {
         let Some(profile) = self.services.as_mut().map(|it| &mut it.profiles[side.index()]) else { return };
         if (profile.room.as_deref(), profile.is_room_muted) != (Some(name), is_muted) {
             profile.room = Some(name.to_owned());
@@ -279,7 +285,7 @@ impl Media {
         let is_first = !std::mem::replace(&mut services.profiles[from.index()].sends_info, true);
         let receives_events =
             |audio: &EngineAudioConfig| matches!(audio.plan.legs[from.other().index()].digits, DigitMethod::Events(_));
-        let audio = self.current_audio(&services).filter(|audio| !audio.plan.is_passive);
+        let audio = self.current_engine_audio_config(&services).filter(|audio| !audio.plan.is_passive);
         let Some(audio) = audio.filter(|audio| !was_rejected || receives_events(audio)) else { return false };
         self.services = Some(services);
         if is_first {

@@ -40,7 +40,7 @@ impl Media {
         media: Self,
         answer: &Bytes,
     ) -> Result<(), SdpError> {
-        let side = media.open_offer().ok_or(SdpError::NoOffer)?.other();
+        let side = media.side_with_open_offer().ok_or(SdpError::NoOffer)?.other();
         let mut next = Self { ports: media.ports, security: media.security, offer: media.offer, ..self.clone() };
         if self.bypasses_relay() {
             next.legs[side.other().index()].last_bypass_sdp = self.last_bypass_sdp(side.other()).map(Box::new);
@@ -64,7 +64,7 @@ impl Media {
     }
 
     /// Whether the last SDP sent to `side` has `codec`.
-    pub(crate) fn has_offered(&self, side: MediaSide, codec: Option<Codec>) -> bool {
+    pub(crate) fn last_sent_sdp_has_codec(&self, side: MediaSide, codec: Option<Codec>) -> bool {
         let Some(sent) = self.last_sent_description(side) else { return false };
         codec.is_some()
             && sent.live_audio().is_some_and(|(_, audio)| audio.payloads().any(|it| services::codec_of(&it) == codec))
@@ -76,18 +76,18 @@ impl Media {
         self.services.get_or_insert_default();
         let mut joined = self.clone();
         let mut effects = VecDeque::new();
-        let stays = handover.open_offer()?;
+        let stays = handover.side_with_open_offer()?;
         joined.adopt_answer_of_new_leg(&mut effects, handover.clone(), answer).ok()?;
         joined
             .keeps_audio_without_reinvite(stays, resumed(self.last_sent_description(stays)?).body().clone())
             .then_some(())?;
         self.set_prompt(&mut effects, stays.other(), None, false);
-        self.omit_early_media();
+        self.discard_early_relay_updates();
         Some(effects)
     }
 
-    /// Answers the `offer` of a new party on `side` from the other party's `standing` offer, as [`Self::last_sent_sdp`] then
-    /// shows. Returns the SDP that serves as the new party's answer to the standing offer.
+    /// Answers the `offer` of a new party on `side` from the other party's `standing` offer, as [`Self::last_sent_sdp`]
+    /// then shows. Returns the SDP that serves as the new party's answer to the standing offer.
     pub(crate) fn answer_from_standing_offer(
         &mut self,
         side: MediaSide,
@@ -123,7 +123,7 @@ impl Media {
     }
 
     /// Whether the relay carries the media, and plays no music on hold.
-    pub(crate) fn can_play_progress(&self) -> bool {
+    pub(crate) fn can_play_ringback_or_early_media(&self) -> bool {
         !self.bypasses_relay() && self.services.as_ref().is_none_or(|services| services.bridge.held_party.is_none())
     }
 

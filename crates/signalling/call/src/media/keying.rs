@@ -340,8 +340,8 @@ impl MediaSecurity {
 }
 
 impl Media {
-    /// Sets both parties' SRTP policies and connections, and keeps any negotiated state. Without a `key_generator`, keys pass
-    /// end to end.
+    /// Sets both parties' SRTP policies and connections, and keeps any negotiated state. Without a `key_generator`,
+    /// keys pass end to end.
     pub(crate) fn set_srtp_policies(
         &mut self,
         srtp_policies: [Srtp; 2],
@@ -387,7 +387,7 @@ impl Media {
     }
 
     /// Gives the next offer to a side a new key.
-    pub(crate) fn renew_key(&mut self, side: MediaSide) {
+    pub(crate) fn require_new_key_in_next_offer(&mut self, side: MediaSide) {
         self.security.iter_mut().for_each(|security| security.needs_new_key[side.index()] = true);
     }
 
@@ -555,7 +555,7 @@ impl Media {
     }
 
     /// Checks that an answer from `from` has the keys that it needs.
-    pub(super) fn check_keys(&mut self, from: MediaSide, answer: &SessionDescription) -> Result<(), SdpError> {
+    pub(super) fn check_answer_keys(&mut self, from: MediaSide, answer: &SessionDescription) -> Result<(), SdpError> {
         let [sent, _] = self.sdp_with_active_keys(from);
         if let (Some(security), Some(sent)) = (&mut self.security, sent) {
             security.check_answer_keys(from, &sent, answer)?;
@@ -602,7 +602,7 @@ impl Media {
     }
 
     /// Whether the media of `offer` is certain to be unencrypted, so that it may be relayed before side `to` answers.
-    pub(super) fn is_plain(&self, to: MediaSide, offer: &SessionDescription) -> bool {
+    pub(super) fn is_certain_to_be_unencrypted(&self, to: MediaSide, offer: &SessionDescription) -> bool {
         let has_keys = || uses_dtls_srtp(offer) || offer.medias().any(|stream| stream.cryptos().next().is_some());
         self.security.as_ref().is_none_or(|security| security.offers_plain_rtp(to) && !has_keys())
     }

@@ -18,7 +18,7 @@ impl Media {
         body: &Bytes,
     ) -> Result<SessionDescription, SdpError> {
         let answer = SessionDescription::from_bytes(copy_body(body))?;
-        let moved = self.offered_stream(from).and_then(|audio| {
+        let moved = self.offered_dtls_audio_stream_index(from).and_then(|audio| {
             let video = handshake::bundled_video_stream(&answer)
                 .and_then(|_| self.security.as_ref()?.offered_video(from.other(), offer));
             let is_in_place = answer.live_audio()?.0 == audio && answer.live_video().map(|(now, _)| now) == video;
@@ -28,7 +28,11 @@ impl Media {
     }
 
     /// Reorders a new offer from a DTLS leg to match the call's streams; `None` if it needs no change.
-    pub(super) fn align_offer(&self, from: MediaSide, offer: &SessionDescription) -> Option<SessionDescription> {
+    pub(super) fn reorder_dtls_offer_streams(
+        &self,
+        from: MediaSide,
+        offer: &SessionDescription,
+    ) -> Option<SessionDescription> {
         if !self.may_terminate_srtp() || handshake::dtls_audio_stream(offer).is_none() {
             return None;
         }
@@ -45,7 +49,7 @@ impl Media {
     }
 
     /// The stream of the call whose port is in our last SDP to a DTLS leg.
-    fn offered_stream(&self, side: MediaSide) -> Option<usize> {
+    fn offered_dtls_audio_stream_index(&self, side: MediaSide) -> Option<usize> {
         // A call of one stream has nothing to map.
         let sent = (self.may_terminate_srtp() && self.ports.len() > 1).then(|| self.last_sent_description(side))??;
         let address = handshake::dtls_audio_stream(&sent)?.rtp_address()?;

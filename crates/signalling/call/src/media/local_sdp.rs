@@ -67,15 +67,15 @@ impl Media {
 
     /// An offer to the callee in place of the caller's: of the trunks' `codecs`, or else of G.711. An emergency call
     /// is transcoded if its caller turns out to lack the callee's choice.
-    pub(crate) fn own_offer(&mut self, is_emergency: bool) -> Result<Bytes, SdpError> {
+    pub(crate) fn build_own_offer_to_callee(&mut self, is_emergency: bool) -> Result<Bytes, SdpError> {
         if is_emergency {
             self.services.get_or_insert_default().transcodes = true;
         }
         let offer = self.own_offer_template()?;
-        self.without_callers_keys(|media| media.write_offer_with_allowed_codecs(MediaSide::B, &offer))
+        self.run_with_caller_srtp_optional(|media| media.write_offer_with_allowed_codecs(MediaSide::B, &offer))
     }
 
-    /// The SDP from which [`Self::own_offer`] is written.
+    /// The SDP from which [`Self::build_own_offer_to_callee`] is written.
     pub(super) fn own_offer_template(&self) -> Result<SessionDescription, SdpError> {
         let codecs = &self.legs[MediaSide::B.index()].codecs;
         let known = Codec::STANDARD.into_iter().chain([Codec::G729]);
@@ -85,7 +85,7 @@ impl Media {
     }
 
     /// Runs `negotiate` for a caller that has sent no SDP. Its keys are checked in its answer.
-    pub(super) fn without_callers_keys<T>(&mut self, negotiate: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn run_with_caller_srtp_optional<T>(&mut self, negotiate: impl FnOnce(&mut Self) -> T) -> T {
         let (policy, link) = self.security_of(MediaSide::A).unwrap_or_default();
         self.set_srtp_policy_of_side(MediaSide::A, policy.min(Srtp::Optional), link);
         let result = negotiate(self);
@@ -93,8 +93,9 @@ impl Media {
         result
     }
 
-    /// Notes that the open offer is also the callee's answer to [`Self::own_offer`], so that its keys remain valid.
-    pub(crate) fn settle_own_offer(&mut self) {
+    /// Notes that the open offer is also the callee's answer to [`Self::build_own_offer_to_callee`], so that its keys
+    /// remain valid.
+    pub(crate) fn store_open_offer_as_callee_answer(&mut self) {
         self.legs[MediaSide::B.index()].remote =
             self.offer.as_ref().map(|offer| super::copy_body(offer.session.body()));
     }

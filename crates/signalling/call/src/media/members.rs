@@ -91,7 +91,7 @@ impl Media {
             // The keys have passed end to end. The relay continues with them, so the parties notice nothing.
             self.set_srtp_policies([Srtp::Optional; 2], Default::default(), key_generator);
         }
-        (!self.current_audio(self.services.as_ref()?)?.has_undecodable_codec()).then_some(self)
+        (!self.current_engine_audio_config(self.services.as_ref()?)?.has_undecodable_codec()).then_some(self)
     }
 
     /// The party that has been told not to send, because the other one holds the call.
@@ -134,7 +134,7 @@ impl Media {
         if is_stable && std::mem::take(&mut bridge.is_outdated) {
             self.configure_new_relay(effects, self.ports.clone());
         }
-        self.follow_members(effects);
+        self.apply_recording_pauses_of_members(effects);
         let Some(bridge) = self.services.as_mut().map(|services| &mut services.bridge) else { return };
         for at in 0..bridge.members.len() {
             let paused = bridge.pauses_to_report_to_member(at);
@@ -159,7 +159,7 @@ impl Media {
     }
 
     /// Whether all members have applied the pauses.
-    pub(crate) fn have_members_paused(&self) -> bool {
+    pub(crate) fn have_members_applied_recording_pauses(&self) -> bool {
         self.bridge_members().iter().all(|member| member.received.report.applied == member.sent.report.paused)
     }
 

@@ -40,19 +40,19 @@ impl AudioServicesBridge {
 }
 
 impl Media {
-    pub(crate) fn pauses(&self) -> Option<&RecordingPauses> {
+    pub(crate) fn recording_pauses(&self) -> Option<&RecordingPauses> {
         self.services.as_ref()?.bridge.pauses.as_deref()
     }
 
     /// The call's pauses, which are created if it has had none.
-    pub(crate) fn pauses_mut(&mut self) -> &mut RecordingPauses {
+    pub(crate) fn recording_pauses_mut(&mut self) -> &mut RecordingPauses {
         self.services.get_or_insert_default().bridge.pauses.get_or_insert_default()
     }
 
     /// Pauses or resumes a recording that has started, for one `account` or for all.
     pub(crate) fn pause_recording(&mut self, effects: &mut VecDeque<Effect>, account: Option<&str>, is_paused: bool) {
         let Some(owners) = self.recording_state().map(|state| state.accounts) else { return };
-        let RecordingPauses { stored: StoredPauses { own, .. }, reports } = self.pauses_mut();
+        let RecordingPauses { stored: StoredPauses { own, .. }, reports } = self.recording_pauses_mut();
         match account {
             None => own.clear(),
             Some(account) if owners.iter().all(|owner| owner != account) => return,
@@ -65,7 +65,7 @@ impl Media {
         }
         own.extend(is_paused.then(|| account.unwrap_or(RECORDING_PAUSE_ALL_ACCOUNTS).to_owned()));
         *reports = [RecordingPauseReportState::Due; 2];
-        self.apply_pauses(effects);
+        self.apply_recording_pauses(effects);
     }
 
     /// Sets the pauses of the calls behind `side`.
@@ -75,24 +75,24 @@ impl Media {
         side: MediaSide,
         accounts: Vec<String>,
     ) {
-        let RecordingPauses { stored, reports } = self.pauses_mut();
+        let RecordingPauses { stored, reports } = self.recording_pauses_mut();
         *(if side == MediaSide::A { &mut stored.behind_a } else { &mut stored.behind_b }) = accounts;
         reports[side.other().index()] = RecordingPauseReportState::Due;
-        self.apply_pauses(effects);
+        self.apply_recording_pauses(effects);
     }
 
     /// Applies the pauses that the members have reported.
-    pub(super) fn follow_members(&mut self, effects: &mut VecDeque<Effect>) {
+    pub(super) fn apply_recording_pauses_of_members(&mut self, effects: &mut VecDeque<Effect>) {
         let joined: Vec<_> =
             self.bridge_members().iter().flat_map(|member| member.received.report.paused.clone()).collect();
-        if self.pauses().map_or(&[][..], |pauses| &pauses.stored.joined) != joined {
-            self.pauses_mut().stored.joined = joined;
-            self.pauses_mut().reports = [RecordingPauseReportState::Due; 2];
-            self.apply_pauses(effects);
+        if self.recording_pauses().map_or(&[][..], |pauses| &pauses.stored.joined) != joined {
+            self.recording_pauses_mut().stored.joined = joined;
+            self.recording_pauses_mut().reports = [RecordingPauseReportState::Due; 2];
+            self.apply_recording_pauses(effects);
         }
     }
 
-    pub(super) fn apply_pauses(&self, effects: &mut VecDeque<Effect>) {
+    pub(super) fn apply_recording_pauses(&self, effects: &mut VecDeque<Effect>) {
         if self.services.as_ref().is_some_and(|services| services.bridge.has_audio) {
             self.reconfigure_engine(effects);
         }

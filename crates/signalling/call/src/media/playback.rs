@@ -120,7 +120,7 @@ impl Media {
     }
 
     /// The party that listens to an announcement, a menu or a stream.
-    pub(crate) fn listening_party(&self) -> Option<MediaSide> {
+    pub(crate) fn side_facing_local_party(&self) -> Option<MediaSide> {
         let services = self.services.as_ref()?;
         [MediaSide::A, MediaSide::B].into_iter().find(|side| services.profile(side.other()).is_local())
     }
@@ -143,12 +143,16 @@ impl Media {
     }
 
     /// The side and the attempt number of the leg whose stream is running.
-    pub(crate) fn running_stream(&self) -> Option<(MediaSide, u32)> {
+    pub(crate) fn leg_with_running_audio_stream(&self) -> Option<(MediaSide, u32)> {
         self.services.as_ref()?.bridge.stream
     }
 
     /// Sets the leg whose stream should be running, and stops any other. Returns `true` if it must be started now.
-    pub(crate) fn set_stream(&mut self, effects: &mut VecDeque<Effect>, leg: Option<(MediaSide, u32)>) -> bool {
+    pub(crate) fn set_audio_stream_leg(
+        &mut self,
+        effects: &mut VecDeque<Effect>,
+        leg: Option<(MediaSide, u32)>,
+    ) -> bool {
         let Some(services) = self.services.as_deref_mut() else { return false };
         let leg = if services.bridge.has_audio { leg } else { None };
         let previous = std::mem::replace(&mut services.bridge.stream, leg);
@@ -166,7 +170,10 @@ impl Media {
     }
 
     pub(super) fn reconfigure_engine(&self, effects: &mut VecDeque<Effect>) {
-        Self::configure_engine(effects, self.services.as_deref().and_then(|it| self.current_audio(it)).as_ref());
+        Self::configure_engine(
+            effects,
+            self.services.as_deref().and_then(|it| self.current_engine_audio_config(it)).as_ref(),
+        );
     }
 
     /// Plays the low-balance warning of the party on `to`, once per call.
@@ -193,14 +200,14 @@ impl Media {
 
     /// Recomputes the playback state of a call that was restored from a checkpoint.
     pub(crate) fn restore_playback(&mut self) {
-        let audio = self.services.as_deref().and_then(|services| self.current_audio(services));
+        let audio = self.services.as_deref().and_then(|services| self.current_engine_audio_config(services));
         if let Some(services) = &mut self.services {
-            services.bridge.follow_negotiation(&mut VecDeque::new(), audio.as_ref());
+            services.bridge.apply_negotiated_audio(&mut VecDeque::new(), audio.as_ref());
         }
     }
 
     /// Pauses playback after a takeover until this node has ports, and rewinds it by the time that was not heard.
-    pub(crate) fn pause_playback(&mut self, now: Instant, silent_for: Duration) {
+    pub(crate) fn pause_playback_after_takeover(&mut self, now: Instant, silent_for: Duration) {
         if let Some(services) = &mut self.services {
             services.bridge.has_audio = false;
             services.bridge.restored_playback_start =
@@ -231,7 +238,7 @@ impl Media {
     pub(crate) fn caller_ringback(&self) -> Option<&str> {
         let services =
             self.services.as_ref().filter(|services| services.bridge.playback_purpose(MediaSide::A).is_none())?;
-        if self.is_agreed() || self.bypasses_relay() {
+        if self.has_sdp_from_both_sides() || self.bypasses_relay() {
             return None;
         }
         services.profile(MediaSide::A).ringback.as_deref()
@@ -241,7 +248,7 @@ impl Media {
     pub(crate) fn has_lost_early_media(&self) -> bool {
         let is_playing =
             self.services.as_ref().is_some_and(|services| services.bridge.playback_purpose(MediaSide::A).is_some());
-        self.legs[0].remote.is_some() && !self.is_agreed() && !is_playing && !self.bypasses_relay()
+        self.legs[0].remote.is_some() && !self.has_sdp_from_both_sides() && !is_playing && !self.bypasses_relay()
     }
 
     /// Answers the caller's `offer` without a callee and plays `sound` as early media. Returns the SDP answer; `None`,
@@ -263,7 +270,7 @@ impl Media {
     }
 
     /// Whether this node plays early media to the caller.
-    pub(crate) fn is_playing_early(&self) -> bool {
+    pub(crate) fn is_playing_early_media(&self) -> bool {
         self.services
             .as_ref()
             .is_some_and(|services| services.bridge.playback_purpose(MediaSide::A) == Some(PlaybackPurpose::Early))

@@ -31,14 +31,14 @@ impl Media {
     }
 
     /// Continues with a party the preconditions that it uses, without the other party.
-    pub(crate) fn preconditions_in_use(&self, side: MediaSide) -> Preconditions {
+    pub(crate) fn precondition_mode_from_last_sdp(&self, side: MediaSide) -> Preconditions {
         let is_used = self.legs[side.index()].remote.as_deref().is_some_and(are_in);
         if is_used { Preconditions::Local } else { Preconditions::Off }
     }
 
     /// Recognises after a takeover that a party's preconditions were kept from the other party.
     pub(crate) fn restore_preconditions(&mut self) {
-        let legs = SIDES.map(|side| self.preconditions_in_use(side));
+        let legs = SIDES.map(|side| self.precondition_mode_from_last_sdp(side));
         let was_sent = |side: MediaSide| self.legs[side.index()].local.last().is_none_or(|sent| are_in(sent));
         let is_kept =
             SIDES.into_iter().any(|side| legs[side.index()] == Preconditions::Local && !was_sent(side.other()));

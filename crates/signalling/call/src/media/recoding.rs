@@ -174,7 +174,7 @@ impl Media {
     }
 
     /// Whether transcoding is off, but would be possible for the party on `side`.
-    pub(crate) fn could_transcode(&self, side: MediaSide) -> bool {
+    pub(crate) fn could_enable_transcoding(&self, side: MediaSide) -> bool {
         let is_convertible = self.codec_of(side).is_some_and(|it| Codec::STANDARD.contains(&it) && it.is_available());
         is_convertible && !self.bypasses_relay() && self.services.as_ref().is_none_or(|services| !services.transcodes)
     }
@@ -210,8 +210,10 @@ impl Media {
     /// change. The others are removed only for a required recording, because the receiver may have nothing else.
     pub(super) fn put_decodable_codec_first(&self, offer: &SessionDescription) -> Option<SessionDescription> {
         let has_music = |services: &MediaServices| services.profiles.iter().any(|profile| profile.hold.is_some());
-        let services =
-            self.services.as_deref().filter(|it| (it.bridge.is_shared() || has_music(it)) && !self.bypasses_relay())?;
+        let services = self
+            .services
+            .as_deref()
+            .filter(|it| (it.bridge.has_recording_or_members() || has_music(it)) && !self.bypasses_relay())?;
         let is_opaque = |payload: &RtpPayloadFormat<'_>| {
             !payload.is_auxiliary()
                 && services.profiles.iter().all(|profile| profile.convertible_codec(payload).is_none())
@@ -234,7 +236,7 @@ impl Media {
 impl MediaServices {
     /// The other party's `offer` with the formats for the party on `to`. `codecs` are those that both allow, in order.
     /// `None` if its audio has no codec that the party could be offered.
-    pub(super) fn recode_offer(
+    pub(super) fn rewrite_offer_formats(
         &self,
         to: MediaSide,
         offer: &SessionDescription,
@@ -250,7 +252,7 @@ impl MediaServices {
             }
             let mut payloads = self.formats_to_offer(to, &source, codecs, current, &listed);
             // Some phones support events only at 8 kHz, whatever the codec, so keep the format that is in use.
-            if self.profile(to.other()).takes_any_digits()
+            if self.profile(to.other()).accepts_any_dtmf_method()
                 && let Some(events) =
                     history.telephone_event_format(stream).filter(|events| !lists_format(&payloads, events))
                 && let Some(first) = payloads.iter().position(is_event)
@@ -319,7 +321,7 @@ impl MediaServices {
     }
 
     /// The other party's `answer` with the formats for the party on `to`, which made `offer`.
-    pub(super) fn recode_answer(
+    pub(super) fn rewrite_answer_formats(
         &self,
         to: MediaSide,
         offer: &SessionDescription,

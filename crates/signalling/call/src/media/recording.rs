@@ -51,11 +51,11 @@ impl Recording {
             accounts: text(account).into_iter().collect(),
             ..Self::default()
         });
-        settings.map(Self::with_destinations).reduce(Self::merged_with)
+        settings.map(Self::with_derived_destinations).reduce(Self::merged_with)
     }
 
     /// Derives the destinations of a single row, or of an older node's checkpoint.
-    pub(super) fn with_destinations(mut self) -> Self {
+    pub(super) fn with_derived_destinations(mut self) -> Self {
         if self.destinations.is_empty() {
             for recorder in self.is_stored.then_some(None).into_iter().chain(self.recorder.clone().map(Some)) {
                 for account in self.accounts.iter().cloned().map(Some).chain(self.accounts.is_empty().then_some(None)) {
@@ -96,7 +96,7 @@ impl AudioServicesBridge {
     }
 
     /// Whether a recorder or another call receives the audio.
-    pub(super) fn is_shared(&self) -> bool {
+    pub(super) fn has_recording_or_members(&self) -> bool {
         self.recording.is_some() || !self.members.is_empty()
     }
 
@@ -149,8 +149,8 @@ impl Media {
             destination.has_left |= destination.account.as_deref() == Some(account);
         }
         // A checkpoint that is paused but lists no pauses would be restored as paused for all accounts.
-        self.pauses_mut();
-        self.apply_pauses(effects);
+        self.recording_pauses_mut();
+        self.apply_recording_pauses(effects);
     }
 
     /// Has the parties told that another call of the bridge records them, unless this call has its own notice.
@@ -161,7 +161,7 @@ impl Media {
     }
 
     /// Keeps the recording from ending or interrupting what has become an emergency call.
-    pub(crate) fn exempt_from_recording_rules(&mut self) {
+    pub(crate) fn make_recording_optional_and_unannounced(&mut self) {
         if let Some(recording) = self.services.as_mut().and_then(|services| services.bridge.recording.as_mut()) {
             recording.is_required = false;
             recording.notice = None;
@@ -213,7 +213,7 @@ impl Media {
     }
 
     /// Starts the recording of an answered call. Returns `true` if it is required but cannot be decoded.
-    pub(crate) fn update_recording(&mut self, effects: &mut VecDeque<Effect>, is_connected: bool) -> bool {
+    pub(crate) fn start_recording_if_due(&mut self, effects: &mut VecDeque<Effect>, is_connected: bool) -> bool {
         let Some(bridge) = self.services.as_mut().map(|services| &mut services.bridge) else { return false };
         if !is_connected || !bridge.has_audio {
             return false;

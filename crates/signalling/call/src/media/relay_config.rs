@@ -17,7 +17,7 @@ use std::sync::Arc;
 impl Media {
     /// Configures the relay from a negotiated offer and answer. After a takeover, also passes on the previous node's
     /// SRTP state.
-    pub(super) fn update_media(
+    pub(super) fn configure_relay_and_engine(
         &mut self,
         effects: &mut VecDeque<Effect>,
         offerer: MediaSide,
@@ -26,7 +26,7 @@ impl Media {
         let received = if offerer == MediaSide::A { [offer, answer] } else { [answer, offer] };
         let served = self.services.as_deref().and_then(|services| self.plan_engine_audio(services, received));
         if let Some(services) = &mut self.services {
-            services.bridge.follow_negotiation(effects, served.as_ref());
+            services.bridge.apply_negotiated_audio(effects, served.as_ref());
             Self::configure_engine(effects, served.as_ref());
         }
         let codec = served

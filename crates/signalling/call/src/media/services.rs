@@ -72,7 +72,7 @@ impl Profile {
     }
 
     /// Whether the party is a menu or a stream, which takes digits however the other party sends them.
-    pub(super) const fn takes_any_digits(&self) -> bool {
+    pub(super) const fn accepts_any_dtmf_method(&self) -> bool {
         self.is_menu || self.is_stream
     }
 
@@ -177,7 +177,9 @@ impl MediaServices {
     }
 
     fn needs_clear_audio(&self) -> bool {
-        self.negotiates_per_leg() || self.bridge.is_shared() || self.profiles.iter().any(Profile::may_play_audio)
+        self.negotiates_per_leg()
+            || self.bridge.has_recording_or_members()
+            || self.profiles.iter().any(Profile::may_play_audio)
     }
 
     pub(super) fn profile(&self, side: MediaSide) -> &Profile {
@@ -190,7 +192,7 @@ impl MediaServices {
     }
 
     /// Whether the switch plays and takes digits in place of a real party.
-    pub(super) fn interrupts_party(&self) -> bool {
+    pub(super) fn has_interrupted_party(&self) -> bool {
         self.profiles.iter().any(|profile| profile.is_interrupted)
     }
 
@@ -244,7 +246,7 @@ impl MediaServices {
                 stored.pauses,
                 stored.recording.as_ref().is_some_and(|it| it.is_paused),
             ),
-            recording: stored.recording.map(|recording| Box::new(recording.with_destinations())),
+            recording: stored.recording.map(|recording| Box::new(recording.with_derived_destinations())),
             members: stored.members.into_iter().filter_map(member).collect(),
             mailboxes: stored.mailboxes.into_iter().map(Into::into).collect(),
             ..AudioServicesBridge::default()

@@ -32,7 +32,7 @@ impl Media {
         if let (Some(offer), Some(answer)) =
             (self.last_received_description(offerer), self.last_received_description(answerer))
         {
-            self.update_media(effects, offerer, (&offer, &answer));
+            self.configure_relay_and_engine(effects, offerer, (&offer, &answer));
         }
     }
 
@@ -57,7 +57,7 @@ impl Media {
 
     /// The SDP last sent to a side, with all streams inactive. It is not stored, so the next offer resumes the session,
     /// also on another node.
-    pub(crate) fn inactive_offer(&mut self, to: MediaSide) -> Option<Bytes> {
+    pub(crate) fn build_inactive_offer(&mut self, to: MediaSide) -> Option<Bytes> {
         self.legs[to.index()].local.interpose_inactive()
     }
 
@@ -67,14 +67,14 @@ impl Media {
     }
 
     /// An SDP that the call's former node has sent to a side, under our next version.
-    pub(crate) fn former_offer(&mut self, to: MediaSide, sdp: &Bytes) -> Option<Bytes> {
+    pub(crate) fn reoffer_sdp_of_former_node(&mut self, to: MediaSide, sdp: &Bytes) -> Option<Bytes> {
         let local = &mut self.legs[to.index()].local;
         local.take_back(sdp);
         local.last().cloned()
     }
 
-    /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat_last_sdp_as_offer`] or a session refresh. It
-    /// may also answer a pending offer of the other side.
+    /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat_last_sdp_as_offer`] or a
+    /// session refresh. It may also answer a pending offer of the other side.
     pub(crate) fn apply_answer_to_own_offer(
         &mut self,
         effects: &mut VecDeque<Effect>,
@@ -85,15 +85,15 @@ impl Media {
             return self.process_answer(effects, from, body, true, true).map(drop);
         };
         let answer = self.read_answer(from, &offer, body)?;
-        self.check_keys(from, &answer)?;
-        self.update_media(effects, from.other(), (&offer, &answer));
+        self.check_answer_keys(from, &answer)?;
+        self.configure_relay_and_engine(effects, from.other(), (&offer, &answer));
         self.set_received_sdp(from, &answer, true);
         self.offerer = from.other();
         Ok(())
     }
 
     /// The SDP last sent to a party whose media bypasses the relay, unless it is the other party's last.
-    pub(crate) fn stored_passed_sdp(&self, side: MediaSide) -> Option<Vec<u8>> {
+    pub(crate) fn bypass_sdp_for_checkpoint(&self, side: MediaSide) -> Option<Vec<u8>> {
         let passed = self.legs[side.index()].last_bypass_sdp.as_deref()?;
         (self.legs[side.other().index()].remote.as_ref() != Some(passed)).then(|| passed.to_vec())
     }

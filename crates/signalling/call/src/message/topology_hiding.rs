@@ -68,7 +68,7 @@ pub(crate) struct TopologyHiding<'a> {
 
 impl<'a> TopologyHiding<'a> {
     /// The rules for forwarding the caller's INVITE to a callee. The caller's identity is written separately.
-    pub(crate) fn of_setup(
+    pub(crate) fn for_initial_invite(
         context: &NodeContextWithTime<'a>,
         caller: &Caller,
         invite: &Message,
@@ -343,7 +343,7 @@ impl<'a> TopologyHiding<'a> {
             let shown = if self.reveals_withheld_number(entry.as_bytes()) {
                 None
             } else if self.is_called_number_entry(message, &address) {
-                self.visible_forwarder(&address, is_withheld)
+                self.rewrite_diversion_or_history_entry(&address, is_withheld)
             } else {
                 permitted(entry)
             };
@@ -379,7 +379,7 @@ impl<'a> TopologyHiding<'a> {
             let number = address.parsed_uri()?.number().unwrap_or_default();
             numbers::permitted_identity(&self.context, self.sender.as_ref()?, &number)?;
         }
-        self.visible_forwarder(&address, is_withheld)
+        self.rewrite_diversion_or_history_entry(&address, is_withheld)
     }
 
     /// Whether the receiver must not see a forwarding party. `is_withheld` makes every such party private.
@@ -391,7 +391,7 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// A Diversion or History-Info entry as the receiver may see it.
-    fn visible_forwarder(&self, address: &NameAddr<'_>, is_withheld: bool) -> Option<String> {
+    fn rewrite_diversion_or_history_entry(&self, address: &NameAddr<'_>, is_withheld: bool) -> Option<String> {
         if self.must_be_anonymous(address, is_withheld) {
             return anonymous_forwarder(address);
         }

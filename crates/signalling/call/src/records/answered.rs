@@ -66,9 +66,9 @@ impl ConnectedCall {
         self.early_end.get_or_insert_default().audio.get_or_insert_default()
     }
 
-    /// Whether another node may have carried the call since its audio stopped here. The billed time is then only a lower
-    /// bound, even if a party hangs up.
-    pub(crate) fn may_have_moved(&self, core: &CommonState, now: Instant) -> bool {
+    /// Whether another node may have carried the call since its audio stopped here. The billed time is then only a
+    /// lower bound, even if a party hangs up.
+    pub(crate) fn may_have_run_on_another_node(&self, core: &CommonState, now: Instant) -> bool {
         let stopped = self.audio_watch().and_then(AudioPresenceWatch::interrupted_at);
         core.takeover.may_be_out_of_sequence && stopped.is_some_and(|at| now.since(at.mono) > MAX_SILENCE_BEFORE_HANGUP)
     }
@@ -92,7 +92,11 @@ impl ConnectedCall {
     pub(crate) fn account_on_side(&self, core: &CommonState, side: MediaSide) -> Arc<str> {
         // A bridge gives no rights of its own.
         let side = if self.is_side_a_bridge(side) { side.other() } else { side };
-        let local = if core.leg(side).is_some_and(Leg::is_local) { self.cdr_fields_of_leg(side) } else { None };
+        let local = if core.leg(side).is_some_and(Leg::is_internal_media_endpoint) {
+            self.cdr_fields_of_leg(side)
+        } else {
+            None
+        };
         local
             .map(|row| row.account.clone())
             .or_else(|| Some(core.party_on_side(side)?.account_name()))
@@ -102,7 +106,7 @@ impl ConnectedCall {
     /// Whether `account` has a party in the conversation now. The program that has placed a call by API counts as one.
     pub(crate) fn has_party_of_account(&self, core: &CommonState, account: &str) -> bool {
         let is_on = |side| match core.leg(side).filter(|leg| !leg.has_hung_up) {
-            Some(leg) if core.is_linked(side) => {
+            Some(leg) if core.is_linked_to_other_call(side) => {
                 PartyIdentity::of_linked_call(leg).is_some_and(|party| party.belongs_to_account(account))
             }
             leg => leg.is_some() && *self.account_on_side(core, side) == *account,
@@ -119,7 +123,8 @@ impl ConnectedCall {
     /// Stops the recordings of the accounts that a transfer has taken out of the conversation.
     pub(crate) fn stop_departed_recordings(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
         let sides = crate::effect::SIDES;
-        let links = || sides.into_iter().filter(|side| core.is_linked(*side)).filter_map(|side| core.leg(side));
+        let links =
+            || sides.into_iter().filter(|side| core.is_linked_to_other_call(*side)).filter_map(|side| core.leg(side));
         let is_transferred = self.called_leg_rows().any(|row| row.payer.is_some()) || links().next().is_some();
         if !is_transferred || self.departed_party.is_some() || !links().all(PartyIdentity::is_described_by_linked_call)
         {
@@ -128,7 +133,7 @@ impl ConnectedCall {
         let parties = sides.map(|side| PartyIdentity::of_side(core, context, side));
         for account in core.media.recording_state().into_iter().flat_map(|state| state.accounts) {
             if !self.has_party_of_account(core, &account)
-                && !parties.iter().any(|party| party.is_outside_line_of(&account))
+                && !parties.iter().any(|party| party.is_external_phone_dialled_by(&account))
             {
                 core.media.limit_recordings_after_hangup(&mut core.effects, &account);
             }
@@ -158,14 +163,19 @@ impl ConnectedCall {
         {
             *rung = picker;
         }
-        let leaving = former
-            .and_then(|(former, side)| Some((former.cdr_fields_of_leg(side)?, former.end_time_of_leg(side, context))));
+        let leaving = former.and_then(|(former, side)| {
+            Some((former.cdr_fields_of_leg(side)?, former.context_at_leg_end(side, context)))
+        });
         call.callee.record_answer(core, context, attempt, leaving.as_ref().map(|(old, _)| *old));
-        former.iter().for_each(|(former, _)| former.record_queue_wait(core, context));
+        former.iter().for_each(|(former, _)| former.charge_wait_for_transfer(core, context));
         if let Some((old, then)) = leaving {
             let reason =
                 if attempt.plan.calls_agent() { crate::record::CDR_REASON_AGENT_ANSWERED } else { "transferred" };
-            core.close_row(&then, old, &EndCause::new(status::OK, q850::NORMAL_CLEARING, EndedBy::Callee, reason));
+            core.close_non_final_cdr_row(
+                &then,
+                old,
+                &EndCause::new(status::OK, q850::NORMAL_CLEARING, EndedBy::Callee, reason),
+            );
             call.callee.start_credit_meters(core, context);
         }
         if let Some((former, side)) = former {
@@ -179,12 +189,15 @@ impl ConnectedCall {
         if let Some((lrn, caller)) = attempt.lrn().zip(core.caller.as_mut()) {
             *call.callee.payer.as_mut().map_or(&mut caller.lrn, |payer| &mut payer.lrn) = lrn.to_string().into();
         }
-        if core.has_emergency_service() {
-            core.media.exempt_from_recording_rules();
+        if core.has_emergency_exemption() {
+            core.media.make_recording_optional_and_unannounced();
         }
-        let from = attempt.paying_caller().or(core.caller.as_deref()).and_then(|caller| caller.source.trunk());
+        let from = attempt
+            .forwarding_or_transferring_caller()
+            .or(core.caller.as_deref())
+            .and_then(|caller| caller.source.trunk());
         call.until = attempt.call_deadline(context, from, call.until);
-        call.open_rows(core, context);
+        call.open_cdr_rows(core, context);
         core.effects.push_back(Effect::Event(Count::Answered {
             trunk: attempt.trunk_metric_label(),
             direction: TrunkDirection::Egress,
@@ -202,19 +215,23 @@ impl ConnectedCall {
         };
         let Some(row) = self.other_leg_row.as_deref().filter(is_over) else { return false };
         let stays = self.side.other();
-        core.close_row(context, row, &EndCause::new(status::OK, q850::NORMAL_CLEARING, EndedBy::Caller, "bye"));
+        core.close_non_final_cdr_row(
+            context,
+            row,
+            &EndCause::new(status::OK, q850::NORMAL_CLEARING, EndedBy::Caller, "bye"),
+        );
         core.count_ended_leg(context, &core.leg_pairs[0].leg(stays).clone(), stays, self);
         self.other_leg_row = None;
         true
     }
 
     /// Opens the call's CDR rows on this node.
-    pub(crate) fn open_rows(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
-        self.write_rows(core, context, "", CdrOperation::Open);
+    pub(crate) fn open_cdr_rows(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+        self.write_cdr_rows(core, context, "", CdrOperation::Open);
     }
 
     /// Writes the call's open CDR rows as of `context.now`.
-    pub(crate) fn write_rows(
+    pub(crate) fn write_cdr_rows(
         &self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -233,12 +250,12 @@ impl ConnectedCall {
     }
 
     /// Backdates the end of the call to when its media was last seen, but not to before the answer.
-    pub(crate) fn ended_at(mut self: Box<Self>, at: Now) -> Box<Self> {
-        self.early_end.get_or_insert_default().over_since = Some(self.not_before_answer(at));
+    pub(crate) fn with_backdated_end(mut self: Box<Self>, at: Now) -> Box<Self> {
+        self.early_end.get_or_insert_default().over_since = Some(self.clamp_to_answer_time(at));
         self
     }
 
-    fn not_before_answer(&self, at: Now) -> Now {
+    fn clamp_to_answer_time(&self, at: Now) -> Now {
         Now { mono: at.mono.max(self.answered), wall: at.wall.max(self.callee.answered.unwrap_or_default()) }
     }
 
@@ -247,13 +264,13 @@ impl ConnectedCall {
     }
 
     /// Whether a linked call is waiting for its party after a takeover.
-    pub(crate) fn misses_linked_party(&self, context: &NodeContextWithTime<'_>) -> bool {
+    pub(crate) fn is_linked_call_awaiting_party(&self, context: &NodeContextWithTime<'_>) -> bool {
         self.silence_of_linked_call(context).is_some_and(|it| it.expires.is_some())
     }
 
     /// The context for closing a side's CDR row, with its time set to when that leg ended. A transferor's BYE ends
     /// only a carrier's leg. The charges of a call to a customer last while the other party waits for the new one.
-    pub(crate) fn end_time_of_leg<'a>(
+    pub(crate) fn context_at_leg_end<'a>(
         &self,
         side: MediaSide,
         context: &NodeContextWithTime<'a>,
@@ -262,9 +279,9 @@ impl ConnectedCall {
             .departed_party
             .filter(|(left, _)| *left == side && !self.cdr_fields_of_leg(side).is_some_and(is_inbound_sale));
         let over = self.early_end.as_ref().and_then(|end| end.over_since);
-        let silent = self.silence_of_linked_call(context).map(|it| self.not_before_answer(it.since));
+        let silent = self.silence_of_linked_call(context).map(|it| self.clamp_to_answer_time(it.since));
         let interrupted =
-            self.audio_watch().and_then(AudioPresenceWatch::interrupted_at).map(|at| self.not_before_answer(at));
+            self.audio_watch().and_then(AudioPresenceWatch::interrupted_at).map(|at| self.clamp_to_answer_time(at));
         let over = over.into_iter().chain(silent).chain(interrupted).min_by_key(|at| at.mono);
         NodeContextWithTime { now: left.map(|(_, at)| at).or(over).unwrap_or(context.now), ..*context }
     }

@@ -8,7 +8,7 @@ use crate::input::{AudioGaps, MediaSideStats, MediaStats};
 use crate::note::TraceNote;
 use crate::record::{AudioLeg, AudioRecord, CallDirection, CdrRow};
 use crate::records::answered::ConnectedCall;
-use crate::records::diagnosis::{AudioMeasurements, PeerRole};
+use crate::records::diagnosis::{AudioMeasurements, LegMeasurements, PeerRole};
 use primitives::clock::Instant;
 use routing::CallOrigin;
 use schema::Trunk;
@@ -16,6 +16,12 @@ use std::sync::Arc;
 
 /// An echo test that lasts this long without any RTP has failed, in milliseconds.
 const MIN_FAILED_ECHO_TEST_MS: u32 = 2_000;
+
+#[derive(Clone, Debug)]
+struct AudioMetricLabels {
+    trunk: Arc<str>,
+    direction: TrunkDirection,
+}
 
 /// The parties of an answered call. Arrays are indexed by side.
 #[derive(Clone, Debug)]
@@ -25,14 +31,14 @@ pub(crate) struct AudioReportParties {
     /// The side that has hung up during a transfer, and therefore sends nothing.
     departed_side: Option<MediaSide>,
     roles: [PeerRole; 2],
-    labels: [Option<(Arc<str>, TrunkDirection)>; 2],
+    labels: [Option<AudioMetricLabels>; 2],
 }
 
 impl AudioReportParties {
     pub(crate) fn from_call(core: &CommonState, context: &NodeContextWithTime<'_>, call: &ConnectedCall) -> Self {
         let label = |side| {
             let (trunk, direction, _) = core.metric_labels_of_leg(core.leg_pairs.first()?.leg(side), side, call)?;
-            Some((trunk, direction))
+            Some(AudioMetricLabels { trunk, direction })
         };
         Self {
             callee: call.side,
@@ -65,7 +71,7 @@ impl AudioReportParties {
             }
             if is_serious(gaps[at])
                 && !std::mem::replace(&mut log.is_counted[at], true)
-                && let Some((trunk, direction)) = self.labels[at].clone()
+                && let Some(AudioMetricLabels { trunk, direction }) = self.labels[at].clone()
             {
                 core.effects.push_back(Effect::Event(Count::Unheard { trunk, direction, both }));
             }
@@ -95,7 +101,8 @@ impl AudioReportParties {
         stats.monitored_ms = stats.monitored_ms.max(u32::try_from(row.duration_ms).unwrap_or(u32::MAX));
         // A takeover interrupts nothing if the media bypasses the relay.
         let interrupted_ms = if stats.has_packets() { log.interrupted_ms } else { 0 };
-        let CdrAudioQuality { mos, jitter_ms, loss_percent, record } = self.judge_quality(core, &stats, interrupted_ms);
+        let CdrAudioQuality { mos, jitter_ms, loss_percent, record } =
+            self.build_cdr_audio_quality(core, &stats, interrupted_ms);
         row.mos = mos;
         row.jitter_ms = jitter_ms;
         row.loss_percent = loss_percent;
@@ -106,13 +113,18 @@ impl AudioReportParties {
     fn count_mos(&self, core: &mut CommonState, stats: &MediaStats, side: MediaSide) {
         let mos = stats.mos_including_gaps(side);
         if mos > 0.0
-            && let Some((trunk, direction)) = self.labels[side.index()].clone()
+            && let Some(AudioMetricLabels { trunk, direction }) = self.labels[side.index()].clone()
         {
             core.effects.push_back(Effect::Event(Count::Heard { trunk, direction, mos }));
         }
     }
 
-    fn judge_quality(&self, core: &mut CommonState, stats: &MediaStats, interrupted_ms: u32) -> CdrAudioQuality {
+    fn build_cdr_audio_quality(
+        &self,
+        core: &mut CommonState,
+        stats: &MediaStats,
+        interrupted_ms: u32,
+    ) -> CdrAudioQuality {
         let lowest =
             SIDES.into_iter().map(|side| stats.mos_including_gaps(side)).filter(|mos| *mos > 0.0).reduce(f32::min);
         let loss = |leg: &MediaSideStats| leg.lost as f32 * 100.0 / leg.packets.saturating_add(leg.lost).max(1) as f32;
@@ -132,7 +144,7 @@ impl AudioReportParties {
         interrupted_ms: u32,
     ) -> Option<Box<AudioRecord>> {
         let sides = [self.callee.other(), self.callee];
-        let legs = sides.map(|side| (self.roles[side.index()], *stats.side_stats(side)));
+        let legs = sides.map(|side| LegMeasurements { role: self.roles[side.index()], stats: *stats.side_stats(side) });
         let evidence =
             AudioMeasurements { legs, duration_ms: stats.monitored_ms, stalled_ms: stats.stalled_ms, interrupted_ms };
         let (fault, diagnosis) =
@@ -158,7 +170,7 @@ pub(crate) fn restart_audio_statistics(
     if log.survives_crash {
         core.audio.get_or_insert_default().survives_crash = true;
     }
-    let gaps = log.to_stored(call.end_time_of_leg(side, context).now.mono);
+    let gaps = log.to_stored(call.context_at_leg_end(side, context).now.mono);
     let mut stats = log.stats_at_transfer.map(|stats| *stats).unwrap_or_default();
     let mut former = log.quality_before_transfer;
     // Gaps may have grown while the new party rang.
@@ -167,7 +179,7 @@ pub(crate) fn restart_audio_statistics(
     stats.monitored_ms = millis(call.callee.time_since_answer(context.now.mono).unwrap_or_default());
     let parties = AudioReportParties::from_call(core, context, call);
     parties.count_mos(core, &stats, side);
-    let mut judgement = parties.judge_quality(core, &stats, gaps.interrupted_ms);
+    let mut judgement = parties.build_cdr_audio_quality(core, &stats, gaps.interrupted_ms);
     judgement.record.take_if(|record| record.fault.is_empty() && !stats.has_packets());
     former.retain(|(attempt, _)| call.other_leg_row.as_ref().is_some_and(|other| other.attempt == *attempt));
     former.extend((judgement != CdrAudioQuality::default()).then_some((call.callee.attempt, judgement)));

@@ -118,7 +118,7 @@ impl CdrCalleeFields {
 
     /// Names the destination of a leg that was not answered, and therefore has no rates. Otherwise every destination
     /// would seem to answer all its calls. Without an `attempt`, the call was rejected before routing found one.
-    pub(crate) fn name_unanswered_destination(
+    pub(crate) fn with_unrated_destination_names(
         mut self,
         core: &CommonState,
         context: &NodeContextWithTime<'_>,
@@ -129,7 +129,7 @@ impl CdrCalleeFields {
             Some(attempt) => self.find_rating(core, context, attempt),
             None => core.caller.as_deref().and_then(|caller| rating_of_dialled_leg(context, caller)).map(Arc::new),
         };
-        if attempt.is_some_and(|attempt| attempt.is_withheld(&ending.reason)) {
+        if attempt.is_some_and(|attempt| attempt.is_unsent_for_local_reason(&ending.reason)) {
             (self.trunk, self.account, self.address) = Default::default();
         }
         let tariffs = rating.map_or([None; 2], |rating| [rating.sold, rating.bought]);
@@ -154,7 +154,7 @@ impl CdrCalleeFields {
         self.rating = self.find_rating(core, context, attempt);
         self.add_burst_charges(core, context, attempt);
         match replaced {
-            Some(old) => self.continue_charges(core, context, old),
+            Some(old) => self.carry_over_charges(core, context, old),
             None => self.start_credit_meters(core, context),
         }
         core.resources.keep_payers_of_answered_attempt(attempt.number);
@@ -172,7 +172,7 @@ impl CdrCalleeFields {
             return;
         }
         let originator = attempt
-            .paying_caller()
+            .forwarding_or_transferring_caller()
             .or(core.caller.as_deref())
             .and_then(|caller| caller.source.to_routing_origin().account());
         let is_in_leg = |account: &Name| {
@@ -190,7 +190,7 @@ impl CdrCalleeFields {
 
     /// Adds the charges of the `old` leg, except its carrier's. Their accounts are still in the same call, so both legs
     /// together cost them what one would have.
-    fn continue_charges(&mut self, core: &CommonState, context: &NodeContextWithTime<'_>, old: &Self) {
+    fn carry_over_charges(&mut self, core: &CommonState, context: &NodeContextWithTime<'_>, old: &Self) {
         let billed_ms = millis(old.time_since_answer(context.now.mono).unwrap_or_default());
         let is_emergency = core.caller.as_ref().is_some_and(|caller| caller.is_emergency_transfer(self.attempt));
         let others = old.rating.iter().flat_map(|rating| &rating.other_charges);
@@ -394,7 +394,7 @@ fn cdr_stir_record(caller: &Caller, callee: &CdrCalleeFields) -> Option<Box<Stir
 
 /// The recorded headers of the incoming INVITE, and those of the `attempt`.
 fn cdr_headers(core: &CommonState, attempt: u32) -> Vec<RecordedHeader> {
-    core.recorded_headers().iter().filter(|header| [0, attempt].contains(&header.attempt)).cloned().collect()
+    core.headers_recorded_for_cdr().iter().filter(|header| [0, attempt].contains(&header.attempt)).cloned().collect()
 }
 
 /// What the lookups found for the party that pays for this leg, and the calls that are linked to this one.
@@ -496,7 +496,7 @@ fn count_attempt_if_uncounted(attempt: &CallAttempt) -> Option<Effect> {
 
 impl CommonState {
     /// Closes the CDR row of an attempt that is followed by another.
-    pub(crate) fn close_attempt(
+    pub(crate) fn close_attempt_cdr_row(
         &mut self,
         context: &NodeContextWithTime<'_>,
         attempt: &CallAttempt,
@@ -509,18 +509,28 @@ impl CommonState {
             CheckpointKind::Provisional
         }));
         let callee =
-            CdrCalleeFields::from_attempt(attempt).name_unanswered_destination(self, context, Some(attempt), ending);
-        self.close_row(context, &callee, ending);
+            CdrCalleeFields::from_attempt(attempt).with_unrated_destination_names(self, context, Some(attempt), ending);
+        self.close_non_final_cdr_row(context, &callee, ending);
     }
 
-    /// Like [`Self::close_attempt`], and counts the attempt as failed.
-    pub(crate) fn fail_attempt(&mut self, context: &NodeContextWithTime<'_>, attempt: &CallAttempt, ending: &EndCause) {
-        self.close_attempt(context, attempt, ending);
+    /// Like [`Self::close_attempt_cdr_row`], and counts the attempt as failed.
+    pub(crate) fn close_and_count_failed_attempt(
+        &mut self,
+        context: &NodeContextWithTime<'_>,
+        attempt: &CallAttempt,
+        ending: &EndCause,
+    ) {
+        self.close_attempt_cdr_row(context, attempt, ending);
         self.count_failed_attempt(context, attempt, ending);
     }
 
     /// Closes a CDR row that is not the call's final one.
-    pub(crate) fn close_row(&mut self, context: &NodeContextWithTime<'_>, callee: &CdrCalleeFields, ending: &EndCause) {
+    pub(crate) fn close_non_final_cdr_row(
+        &mut self,
+        context: &NodeContextWithTime<'_>,
+        callee: &CdrCalleeFields,
+        ending: &EndCause,
+    ) {
         let Some(caller) = &self.caller else { return };
         let row = build_cdr_row(self, context, caller, callee, ending, false);
         self.effects.push_back(Effect::Record(CdrOperation::Close(Box::new(row))));
@@ -541,7 +551,7 @@ impl CommonState {
         ending: &EndCause,
     ) {
         self.report_stage_to_loop_detector(context, attempt.number, AttemptStage::Completed);
-        if attempt.is_withheld(&ending.reason) {
+        if attempt.is_unsent_for_local_reason(&ending.reason) {
             return;
         }
         self.effects.extend(count_attempt_if_uncounted(attempt));

@@ -34,8 +34,10 @@ impl CdrCalleeFields {
         let only = caller
             .filter(|caller| is_inbound && caller.is_emergency_callback())
             .map(|caller| caller.source.account_name());
-        let prices =
-            self.rating.iter().flat_map(|rating| AccountLegPrice::for_each_payer(context, rating, self.started));
+        let prices = self
+            .rating
+            .iter()
+            .flat_map(|rating| AccountLegPrice::for_credit_limited_payers(context, rating, self.started));
         let prices = prices.filter(|price| only.as_ref().is_none_or(|account| account == price.account()));
         prices.flat_map(AccountLegPrice::with_daily_limit).map(CreditMeter::new).collect()
     }
@@ -60,7 +62,8 @@ impl ConnectedCall {
         std::iter::once(&mut self.callee).chain(self.other_leg_row.as_deref_mut())
     }
 
-    /// When [`Self::renew_credit`] must next run, to request more credit or because a reservation runs out.
+    /// When [`Self::renew_credit_or_report_exhausted`] must next run, to request more credit or because a reservation
+    /// runs out.
     pub(crate) fn next_credit_deadline(&self) -> Option<Instant> {
         self.called_leg_rows().flat_map(|callee| callee.meters.iter()).flat_map(CreditMeter::deadlines).min()
     }
@@ -83,7 +86,8 @@ impl ConnectedCall {
         total > before
     }
 
-    /// Whether the call is about to end unless `account` gets more credit. Call it before [`Self::set_reserved_credit`].
+    /// Whether the call is about to end unless `account` gets more credit. Call it before
+    /// [`Self::set_reserved_credit`].
     pub(crate) fn is_credit_running_out(&self, now: Instant, attempt: u32, account: &str, total: Money) -> bool {
         self.called_leg_rows().filter(|callee| callee.attempt == attempt).any(|callee| {
             let talked = callee.time_since_answer(now).unwrap_or_default().as_secs();
@@ -93,7 +97,7 @@ impl ConnectedCall {
 
     /// Postpones the limits that a call had before its transfer to an emergency number. They move by only a second at
     /// a time, so that they apply again if the transfer fails.
-    pub(crate) fn postpone_credit_limits(&mut self, now: Instant) {
+    pub(crate) fn postpone_duration_and_credit_limits(&mut self, now: Instant) {
         let later = now + std::time::Duration::from_secs(1);
         if now.since(self.answered) < MAX_EMERGENCY_DURATION {
             self.until = self.until.max(later);
@@ -105,7 +109,11 @@ impl ConnectedCall {
 
     /// Requests more credit when due, and returns whether a leg's credit is exhausted. The call then counts as ended
     /// when the credit ran out, so the delay in noticing is not charged.
-    pub(crate) fn renew_credit(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> bool {
+    pub(crate) fn renew_credit_or_report_exhausted(
+        &mut self,
+        core: &mut CommonState,
+        context: &NodeContextWithTime<'_>,
+    ) -> bool {
         let now = context.now.mono;
         let ended = self
             .called_leg_rows()
@@ -180,7 +188,7 @@ pub(crate) fn initial_reservations(
         let others = rating.other_charges.iter().filter(|new| !is_covered_by_menu(context, charged, new));
         rating.other_charges = others.cloned().collect();
     }
-    let prices = rating.iter().flat_map(|rating| AccountLegPrice::for_each_payer(context, rating, at));
+    let prices = rating.iter().flat_map(|rating| AccountLegPrice::for_credit_limited_payers(context, rating, at));
     let prices = prices.filter(|price| !caller.is_emergency_callback_to(plan) || *price.account() == account);
     prices.flat_map(AccountLegPrice::with_daily_limit).map(|price| price.first_reservation()).collect()
 }

@@ -27,11 +27,18 @@ pub(super) enum PeerRole {
     Unknown,
 }
 
+/// The measurements of one leg.
+#[derive(Clone, Copy)]
+pub(super) struct LegMeasurements {
+    pub(super) role: PeerRole,
+    pub(super) stats: MediaSideStats,
+}
+
 /// The measurements of one CDR row.
 #[derive(Clone, Copy)]
 pub(super) struct AudioMeasurements {
     /// The caller's leg and the callee's.
-    pub(super) legs: [(PeerRole, MediaSideStats); 2],
+    pub(super) legs: [LegMeasurements; 2],
     pub(super) duration_ms: u32,
     pub(super) stalled_ms: u32,
     pub(super) interrupted_ms: u32,
@@ -56,7 +63,7 @@ impl AudioMeasurements {
     /// The signs of one-way audio that a healthy call can show too. They blame nobody.
     fn describe_possible_one_way_audio(&self) -> Option<String> {
         let mut doubts = Vec::new();
-        for ((_, leg), party) in self.legs.iter().zip(["caller", "callee"]) {
+        for (LegMeasurements { stats: leg, .. }, party) in self.legs.iter().zip(["caller", "callee"]) {
             let seconds = leg.muted_seconds;
             if seconds > 0 {
                 doubts.push(format!("the {party} sent only RTCP for {seconds} s, so it was muted or its audio failed"));
@@ -81,8 +88,8 @@ impl AudioMeasurements {
             [Some(caller), Some(callee)] if caller_ms.min(callee_ms) * 2.0 >= worst_ms => {
                 (PeerRole::Unknown, format!("{}, and {}", caller.text, callee.text))
             }
-            [caller, _] if caller_ms >= callee_ms && caller.is_some() => (self.legs[0].0, caller?.text),
-            [_, callee] => (self.legs[1].0, callee?.text),
+            [caller, _] if caller_ms >= callee_ms && caller.is_some() => (self.legs[0].role, caller?.text),
+            [_, callee] => (self.legs[1].role, callee?.text),
         };
         Some(match role {
             PeerRole::Customer => ("customer", format!("The fault was in or towards the customer's network: {text}")),
@@ -92,8 +99,9 @@ impl AudioMeasurements {
     }
 
     fn find_switch_impairment(&self, are_legs_impaired: bool) -> Option<AudioImpairment> {
-        let unsent =
-            self.legs.map(|(_, leg)| leg.unsent as f32 * 100.0 / leg.packets.max(MIN_AUDIO_DIAGNOSIS_PACKETS) as f32);
+        let unsent = self.legs.map(|LegMeasurements { stats: leg, .. }| {
+            leg.unsent as f32 * 100.0 / leg.packets.max(MIN_AUDIO_DIAGNOSIS_PACKETS) as f32
+        });
         let unsent = unsent[0].max(unsent[1]);
         let interruption = |ms: u32, what: &str| {
             (ms >= MIN_REPORTED_INTERRUPTION_MS || (ms > 0 && are_legs_impaired))
@@ -109,8 +117,8 @@ impl AudioMeasurements {
     }
 
     fn find_leg_impairment(&self, index: usize, party: &str) -> Option<AudioImpairment> {
-        let MediaSideStats { packets, lost, silent_ms, missed_percent: missed, jitter_ms, .. } = self.legs[index].1;
-        let MediaSideStats { downstream_loss_percent, round_trip_ms, .. } = self.legs[index].1;
+        let MediaSideStats { packets, lost, silent_ms, missed_percent: missed, jitter_ms, .. } = self.legs[index].stats;
+        let MediaSideStats { downstream_loss_percent, round_trip_ms, .. } = self.legs[index].stats;
         let is_sample = packets + lost >= MIN_AUDIO_DIAGNOSIS_PACKETS;
         worst_impairment([
             (silent_ms > 0).then(|| AudioImpairment {
@@ -156,7 +164,7 @@ mod tests {
     /// The diagnosis of a one-minute call from a customer to a carrier.
     fn diagnosis(impair: impl FnOnce(&mut AudioMeasurements)) -> Option<(&'static str, String)> {
         let clean = MediaSideStats { packets: 3000, missed_percent: 0.5, jitter_ms: 4.0, ..MediaSideStats::default() };
-        let legs = [(PeerRole::Customer, clean), (PeerRole::Carrier, clean)];
+        let legs = [PeerRole::Customer, PeerRole::Carrier].map(|role| LegMeasurements { role, stats: clean });
         let mut evidence = AudioMeasurements { legs, duration_ms: 60_000, stalled_ms: 300, interrupted_ms: 0 };
         impair(&mut evidence);
         evidence.diagnose()
@@ -171,30 +179,36 @@ mod tests {
     #[test]
     fn each_impairment_is_located_and_named() {
         assert_eq!(diagnosis(|_| {}), None);
-        check("carrier", "no audio arrived from the callee for 30 s.", |it| it.legs[1].1.silent_ms = 29_800);
-        check("customer", "9 % of the audio from the caller was lost or late.", |it| it.legs[0].1.missed_percent = 9.0);
-        check("customer", "to the caller was lost.", |it| it.legs[0].1.downstream_loss_percent = Some(5.0));
-        check("carrier", "45 ms of jitter.", |it| it.legs[1].1.jitter_ms = 45.0);
-        check("carrier", "took 700 ms.", |it| it.legs[1].1.round_trip_ms = Some(700.0));
-        check("tandem", "failed to send 10 % of the audio.", |it| it.legs[0].1.unsent = 300);
+        check("carrier", "no audio arrived from the callee for 30 s.", |it| it.legs[1].stats.silent_ms = 29_800);
+        check("customer", "9 % of the audio from the caller was lost or late.", |it| {
+            it.legs[0].stats.missed_percent = 9.0
+        });
+        check("customer", "to the caller was lost.", |it| it.legs[0].stats.downstream_loss_percent = Some(5.0));
+        check("carrier", "45 ms of jitter.", |it| it.legs[1].stats.jitter_ms = 45.0);
+        check("carrier", "took 700 ms.", |it| it.legs[1].stats.round_trip_ms = Some(700.0));
+        check("tandem", "failed to send 10 % of the audio.", |it| it.legs[0].stats.unsent = 300);
         check("tandem", "a node failure interrupted the audio for up to 2.5 s.", |it| it.interrupted_ms = 2500);
     }
 
     #[test]
     fn ambiguous_signs_are_named_but_neither_blame_a_party_nor_hide_a_fault() {
-        check("unconfirmed", "for 50 s, so it was muted or its audio failed.", |it| it.legs[1].1.muted_seconds = 50);
-        check("unconfirmed", "does not report reception in its RTCP.", |it| it.legs[1].1.acknowledges_nothing = true);
+        check("unconfirmed", "for 50 s, so it was muted or its audio failed.", |it| {
+            it.legs[1].stats.muted_seconds = 50
+        });
+        check("unconfirmed", "does not report reception in its RTCP.", |it| {
+            it.legs[1].stats.acknowledges_nothing = true
+        });
         check("customer", "or its audio failed.", |it| {
-            it.legs[0].1.missed_percent = 5.0;
-            it.legs[1].1.muted_seconds = 50;
+            it.legs[0].stats.missed_percent = 5.0;
+            it.legs[1].stats.muted_seconds = 50;
         });
     }
 
     #[test]
     fn of_several_impairments_only_a_dominant_one_is_blamed() {
         let both = |it: &mut AudioMeasurements| {
-            it.legs[0].1.missed_percent = 5.0;
-            it.legs[1].1.missed_percent = 6.0;
+            it.legs[0].stats.missed_percent = 5.0;
+            it.legs[1].stats.missed_percent = 6.0;
         };
         check("unknown", "from the callee was lost or late.", both);
         check("tandem", "for 3.0 s.", |it| {
@@ -203,12 +217,12 @@ mod tests {
         });
         check("carrier", "for 40 s.", |it| {
             both(it);
-            it.legs[1].1.silent_ms = 40_000;
+            it.legs[1].stats.silent_ms = 40_000;
             it.interrupted_ms = 2500;
         });
         check("unknown", "for 9 s.", |it| {
-            it.legs[1].0 = PeerRole::Unknown;
-            it.legs[1].1.silent_ms = 9000;
+            it.legs[1].role = PeerRole::Unknown;
+            it.legs[1].stats.silent_ms = 9000;
         });
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 fn find_did_number(context: &NodeContextWithTime<'_>, caller: &Caller, called: &str) -> Option<E164> {
     let dialled = called.split(';').next()?.parse().ok()?;
     let is_did = |number| context.view.number(number).is_some();
-    match caller.decided_number() {
+    match caller.destination_number_from_lookup() {
         Some(decided) if is_did(decided) && !is_did(dialled) => Some(decided),
         Some(_) | None => Some(dialled),
     }

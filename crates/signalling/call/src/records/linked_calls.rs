@@ -12,7 +12,7 @@ pub(crate) fn linked_call_ids(core: &CommonState) -> &[String] {
 /// of the link leads to the same result.
 pub(crate) fn add_current_links(core: &mut CommonState) -> bool {
     let (Some(caller), Some(path)) = (&mut core.caller, core.leg_pairs.first()) else { return false };
-    let links = path.legs.iter().filter(|leg| leg.flow.is_between_calls() && !leg.is_local());
+    let links = path.legs.iter().filter(|leg| leg.flow.is_between_calls() && !leg.is_internal_media_endpoint());
     let transferred = links.filter_map(|leg| CallId::in_tag(leg.dialog.remote_tag().as_bytes()));
     let mut has_changed = false;
     for other in transferred.chain(core.media.bridge_members().iter().map(|member| member.other_call)) {

@@ -29,12 +29,20 @@ const CREDIT_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A duration in seconds that no call reaches. Credit that lasts this long counts as unlimited.
 const UNLIMITED_CREDIT_SECONDS: u64 = 7 * 86_400;
 
+/// A tariff that an account pays.
+#[derive(Clone, PartialEq, Debug)]
+struct PaidTariff {
+    tariff: Tariff,
+    /// From the tariff's currency to the account's.
+    exchange_rate: Decimal,
+}
+
 /// What one account pays for a call leg.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct AccountLegPrice {
     account: Name,
-    /// Each tariff that the account pays, with the exchange rate from the tariff's currency to the account's.
-    tariffs: SmallVec<[(Tariff, Decimal); 1]>,
+
+    tariffs: SmallVec<[PaidTariff; 1]>,
     /// The book of the bundle that covers the account's only tariff.
     bundle: Option<Name>,
     limits: LimitScope,
@@ -42,7 +50,7 @@ pub(crate) struct AccountLegPrice {
 
 impl AccountLegPrice {
     /// The price for each paying account, except those without a credit limit and those for which the call is free.
-    pub(crate) fn for_each_payer<'a>(
+    pub(crate) fn for_credit_limited_payers<'a>(
         context: &'a NodeContextWithTime<'_>,
         rating: &'a LegRating,
         at: Wall,
@@ -53,11 +61,15 @@ impl AccountLegPrice {
             let priced = rating
                 .tariffs_of(account)
                 .filter(|tariff| !tariff.highest_amount(UNLIMITED_CREDIT_SECONDS * 1000).is_zero());
-            let tariffs: SmallVec<[_; 1]> =
-                priced.map(|tariff| (*tariff, tariff.exchange_rate(view.tables(), account, at))).collect();
+            let tariffs: SmallVec<[_; 1]> = priced
+                .map(|tariff| PaidTariff {
+                    tariff: *tariff,
+                    exchange_rate: tariff.exchange_rate(view.tables(), account, at),
+                })
+                .collect();
             let bundle = match tariffs.as_slice() {
                 [] => return None,
-                [(only, _)] => BundleBookName::of(payer, only, at).map(BundleBookName::name),
+                [only] => BundleBookName::of(payer, &only.tariff, at).map(BundleBookName::name),
                 _ => None,
             };
             let limits = bundle.as_ref().and(payer.daily_spend_limit).map_or(LimitScope::Both, |_| LimitScope::Balance);
@@ -74,7 +86,7 @@ impl AccountLegPrice {
     }
 
     fn sum_over_tariffs(&self, amount: impl Fn(&Tariff) -> Decimal) -> Money {
-        self.tariffs.iter().map(|(tariff, exchange_rate)| ledger::converted(amount(tariff), *exchange_rate)).sum()
+        self.tariffs.iter().map(|paid| ledger::converted(amount(&paid.tariff), paid.exchange_rate)).sum()
     }
 
     /// The credit that a call needs to last up to this many seconds.
@@ -89,21 +101,21 @@ impl AccountLegPrice {
 
     /// What a call of this many seconds takes from its bundle.
     fn bundle_usage_for(&self, seconds: u64) -> Money {
-        units(self.tariffs.iter().map(|(tariff, _)| tariff.charge(seconds.saturating_mul(1000)).seconds).sum())
+        units(self.tariffs.iter().map(|paid| paid.tariff.charge(seconds.saturating_mul(1000)).seconds).sum())
     }
 
     /// The duration that the next reservation must cover. It is past the grace period, or calls would need no credit.
-    fn cost_of_next_second(&self, seconds: u64) -> u64 {
+    fn min_seconds_to_reserve(&self, seconds: u64) -> u64 {
         let grace = |tariff: &Tariff| {
             u64::from(tariff.short_calls.grace_seconds).saturating_sub((tariff.earlier_ms / 1000).into())
         };
-        self.tariffs.iter().map(|(tariff, _)| grace(tariff)).fold(seconds, u64::max) + 1
+        self.tariffs.iter().map(|paid| grace(&paid.tariff)).fold(seconds, u64::max) + 1
     }
 
     /// The total credit to request after `seconds` of talk time: at least enough for one more second, and at most
     /// enough for [`CREDIT_RESERVATION_SECONDS`] more seconds. A bundle has covered the amount `included`.
     fn next_credit_request(&self, seconds: u64, included: Money) -> CreditReservation {
-        let least = self.credit_needed_for(self.cost_of_next_second(seconds)) - included;
+        let least = self.credit_needed_for(self.min_seconds_to_reserve(seconds)) - included;
         let most = (self.credit_needed_for(seconds + CREDIT_RESERVATION_SECONDS) - included).max(least);
         CreditReservation {
             account: self.account.clone(),
@@ -115,7 +127,7 @@ impl AccountLegPrice {
     /// Like [`Self::next_credit_request`] for the bundle, which has covered the first `included` seconds.
     fn next_bundle_request(&self, seconds: u64, included: u64) -> Option<CreditReservation> {
         let account = self.bundle.clone()?;
-        let least = self.bundle_usage_for(self.cost_of_next_second(included));
+        let least = self.bundle_usage_for(self.min_seconds_to_reserve(included));
         let amount = ReservationRequest {
             least,
             most: self.bundle_usage_for(seconds + CREDIT_RESERVATION_SECONDS).max(least),
@@ -185,7 +197,8 @@ pub(crate) struct CreditMeter {
 }
 
 impl CreditMeter {
-    /// A meter without a reservation or a deadline. [`Self::request_credit_now`] or [`Self::set_reserved_total`] starts it.
+    /// A meter without a reservation or a deadline. [`Self::request_credit_now`] or [`Self::set_reserved_total`] starts
+    /// it.
     pub(crate) const fn new(price: AccountLegPrice) -> Self {
         Self {
             price,
@@ -213,7 +226,7 @@ impl CreditMeter {
         self.of_attempt = [Some(&self.price.account), self.price.bundle.as_ref()].map(total);
     }
 
-    pub(crate) const fn talked_seconds(&self) -> u64 {
+    pub(crate) const fn talk_seconds_at_reservation(&self) -> u64 {
         self.talked_seconds
     }
 
@@ -278,7 +291,7 @@ impl CreditMeter {
         }
     }
 
-    /// Continues from a checkpoint. `stored` returns a book's reservation and [`Self::talked_seconds`].
+    /// Continues from a checkpoint. `stored` returns a book's reservation and [`Self::talk_seconds_at_reservation`].
     pub(crate) fn resume_from_checkpoint(
         &mut self,
         now: Instant,

@@ -30,13 +30,21 @@ const CALLEE_ADOPTION_PROGRESS_TIMEOUT: Duration = Duration::from_secs(4);
 /// The wait for the response to a CANCEL that may supply a dialog. It is short, because the callee may be down.
 const CALLEE_TAG_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// An early dialog that the callee may have answered.
+#[derive(Clone, Debug)]
+struct AdoptionCandidate {
+    dialog: PreTakeoverEarlyDialog,
+    /// The client transaction of its re-INVITE, once that is sent.
+    client: Option<u32>,
+}
+
 /// An attempt that is finding out whether its callee has answered already.
 #[derive(Clone, Debug)]
 pub(crate) struct TakeoverCalleeAdoption {
     pub(crate) attempt: CallAttempt,
     pub(crate) until: Instant,
-    /// The dialogs that may be answered, with the transactions of their re-INVITEs.
-    dialogs: Vec<(PreTakeoverEarlyDialog, Option<u32>)>,
+
+    dialogs: Vec<AdoptionCandidate>,
     /// The INVITE without a known dialog, until its CANCEL has a response.
     untagged: Option<PreTakeoverInvite>,
 }
@@ -51,7 +59,7 @@ pub(crate) enum CalleeAdoptionResult {
 
 impl TakeoverCalleeAdoption {
     /// Whether the previous node had early dialogs or an INVITE that have not been tried.
-    pub(crate) fn is_due(core: &CommonState, attempt: &CallAttempt) -> bool {
+    pub(crate) fn has_untried_former_callee(core: &CommonState, attempt: &CallAttempt) -> bool {
         let Some(unsettled) = &core.takeover.unsettled else { return false };
         let callee = attempt.callee();
         unsettled.former_callees.iter().any(|it| it.callee == *callee.name())
@@ -67,7 +75,7 @@ impl TakeoverCalleeAdoption {
         let mut untagged = None;
         if let Some(unsettled) = &mut core.takeover.unsettled {
             let own = unsettled.former_callees.extract_if(.., |it| it.callee == *attempt.callee().name());
-            dialogs.extend(own.map(|it| (it, None)));
+            dialogs.extend(own.map(|dialog| AdoptionCandidate { dialog, client: None }));
             untagged = unsettled.former_invite.take_if(|it| it.callee == *attempt.callee().name());
         }
         // The response may have arrived while the attempt waited for its channel.
@@ -81,7 +89,7 @@ impl TakeoverCalleeAdoption {
 
     /// Restarts the wait for the callee, which lasts `for_unreached` if it may be unreachable.
     fn restart_wait(&mut self, context: &NodeContextWithTime<'_>, for_unreached: Duration) {
-        let is_reachable = self.dialogs.iter().any(|(dialog, _)| dialog.is_reachable);
+        let is_reachable = self.dialogs.iter().any(|candidate| candidate.dialog.is_reachable);
         self.until = context.now.mono + if is_reachable { context.settings.timers.give_up() } else { for_unreached };
     }
 
@@ -90,7 +98,7 @@ impl TakeoverCalleeAdoption {
             return false;
         };
         let is_response_in = |call_id: &str| matches!(event, StateMachineEvent::Response { message, .. } if message.call_id() == call_id);
-        let is_awaited = |(dialog, client): &(PreTakeoverEarlyDialog, Option<u32>)| match client {
+        let is_awaited = |AdoptionCandidate { dialog, client }: &AdoptionCandidate| match client {
             Some(client) => *client == about.client,
             None => is_response_in(dialog.leg.dialog.call_id()),
         };
@@ -115,26 +123,26 @@ impl TakeoverCalleeAdoption {
                 dialog.leg = leg;
             }
             core.takeover.unsettled.get_or_insert_default().adoptable.push(dialog.leg.dialog.clone());
-            self.dialogs.push((dialog, None));
+            self.dialogs.push(AdoptionCandidate { dialog, client: None });
         }
         if let StateMachineEvent::Response { about, .. } | StateMachineEvent::Lost { about, .. } = &event
-            && let Some(at) = self.dialogs.iter().position(|(_, client)| *client == Some(about.client))
+            && let Some(at) = self.dialogs.iter().position(|candidate| candidate.client == Some(about.client))
         {
             self.attempt.client = about.client;
             let message = if let StateMachineEvent::Response { message, .. } = event { Some(message) } else { None };
             match message.as_ref().and_then(|message| message.code()).zip(message) {
                 Some((..200, _)) => self.restart_wait(context, CALLEE_ADOPTION_PROGRESS_TIMEOUT),
                 Some((..300, message)) => {
-                    let (dialog, _) = self.dialogs.remove(at);
+                    let dialog = self.dialogs.remove(at).dialog;
                     self.end_remaining_dialogs(core, context);
                     let answer = accept_as_answer(core, context, self.attempt.clone(), dialog, message);
                     return answer
                         .map_or_else(|| CalleeAdoptionResult::No(Box::new(self.attempt)), CalleeAdoptionResult::Yes);
                 }
                 Some((status::CALL_DOES_NOT_EXIST, _)) => {
-                    core.takeover.stop_adopting_dialogs(&self.dialogs.remove(at).0.leg.dialog)
+                    core.takeover.remove_adoptable_dialog(&self.dialogs.remove(at).dialog.leg.dialog)
                 }
-                Some(_) | None => end_former_callee(core, context, self.dialogs.remove(at).0.leg),
+                Some(_) | None => end_former_callee(core, context, self.dialogs.remove(at).dialog.leg),
             }
         }
         self.advance_adoption(core, context)
@@ -150,9 +158,8 @@ impl TakeoverCalleeAdoption {
             return CalleeAdoptionResult::No(Box::new(self.attempt));
         }
         let mut has_sent = false;
-        for (PreTakeoverEarlyDialog { leg, invite_seq, .. }, client) in
-            self.dialogs.iter_mut().filter(|it| it.1.is_none())
-        {
+        for AdoptionCandidate { dialog, client } in self.dialogs.iter_mut().filter(|it| it.client.is_none()) {
+            let PreTakeoverEarlyDialog { leg, invite_seq, .. } = dialog;
             if !is_cancelling(core, leg.dialog.call_id())
                 && let Ok(offer) = offer::write_offer(core, context, &mut self.attempt)
             {
@@ -174,7 +181,7 @@ impl TakeoverCalleeAdoption {
 
     /// Ends the dialogs that are left.
     pub(crate) fn end_remaining_dialogs(&self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
-        for (dialog, client) in &self.dialogs {
+        for AdoptionCandidate { dialog, client } in &self.dialogs {
             if let Some(id) = *client {
                 // The attempt keeps its channel.
                 core.transactions.client_by_id(id).into_iter().for_each(|client| client.attempt = 0);
@@ -185,8 +192,8 @@ impl TakeoverCalleeAdoption {
     }
 }
 
-/// The dialog that the callee has if it has answered `invite`. A 200 to the CANCEL has its tag (RFC 3261 §9.2), unless it
-/// is from a proxy.
+/// The dialog that the callee has if it has answered `invite`. A 200 to the CANCEL has its tag (RFC 3261 §9.2), unless
+/// it is from a proxy.
 fn dialog_of_cancel_response(
     core: &CommonState,
     context: &NodeContextWithTime<'_>,

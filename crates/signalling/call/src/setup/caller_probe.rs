@@ -92,7 +92,7 @@ impl CallerProbe {
 
     /// Processes a probe's response and returns whether the caller is gone. A phone may know only the first early
     /// dialog that it received, so the earlier dialogs must return 481 too.
-    pub(crate) fn has_caller_gone(
+    pub(crate) fn on_response_check_caller_gone(
         &mut self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,

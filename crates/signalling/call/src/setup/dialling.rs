@@ -29,14 +29,21 @@ use stage::{AttemptProgress, DialStage, FailoverMode};
 use std::collections::VecDeque;
 use trunk::AttemptFailure;
 
+/// How the attempt to one member of a group has failed.
+#[derive(Clone, Copy, Debug)]
+struct MemberFailure {
+    failure: AttemptFailure,
+    has_rung: bool,
+}
+
 /// The destinations that are being called. Never empty until a method returns a final [`DialProgress`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Dialler {
     destinations: SmallVec<[DialledDestination; 1]>,
     /// All attempts of the ring-all group that is being called, with which a node that takes over begins again.
     pub(crate) group: Vec<Attempt>,
-    /// The most telling failure of its members so far, and whether that member rang.
-    failure: Option<(AttemptFailure, bool)>,
+    /// The most telling failure of its members so far.
+    failure: Option<MemberFailure>,
     /// The caller has been sent the group's 180.
     is_announced: bool,
 }
@@ -87,22 +94,35 @@ impl Dialler {
         mut attempt: CallAttempt,
     ) -> (Self, DialProgress) {
         attempt.flags = core.attempt_flags(context, &attempt.plan);
-        let is_acquired = matches!(core.resources.acquired_target(attempt.number), Some(AttemptTarget::Trunk(_)))
-            && credit_control::initial_reservations(core, context, attempt.paying_caller(), &attempt.plan).is_empty()
-            && lookups::next_request_for_attempt(core, context, attempt.paying_caller(), &attempt.plan).is_none();
+        let is_acquired =
+            matches!(core.resources.egress_target_of_attempt(attempt.number), Some(AttemptTarget::Trunk(_)))
+                && credit_control::initial_reservations(
+                    core,
+                    context,
+                    attempt.forwarding_or_transferring_caller(),
+                    &attempt.plan,
+                )
+                .is_empty()
+                && lookups::next_request_for_attempt(
+                    core,
+                    context,
+                    attempt.forwarding_or_transferring_caller(),
+                    &attempt.plan,
+                )
+                .is_none();
         let turn = if is_acquired && !attempt.hops.is_empty() && attempt.hops.iter().all(|hop| hop.flow.is_none()) {
             stage::prepare_offer(core, context, Box::new(attempt))
         } else {
             // The channel is released after the new request, so that no other call takes it in between.
             let mut release = VecDeque::new();
-            core.resources.release_egress(&mut release, attempt.number);
+            core.resources.release_egress_channel(&mut release, attempt.number);
             attempt.flags.is_resumed = !release.is_empty();
             let stage = DialStage::begin_attempt(attempt, core, context);
             core.effects.extend(release);
             AttemptProgress::Pending(stage)
         };
         let mut dialling = Self::default();
-        let progress = dialling.continue_destination(core, context, (0, None), turn);
+        let progress = dialling.apply_attempt_progress(core, context, (0, None), turn);
         (dialling, progress)
     }
 
@@ -171,11 +191,11 @@ impl Dialler {
     ) -> DialProgress {
         let DialledDestination { mut route, stage } = self.destinations.remove(at);
         let turn = with_route(core, &mut route, |core| stage.on_event(core, context, event));
-        self.continue_destination(core, context, (at, route), turn)
+        self.apply_attempt_progress(core, context, (at, route), turn)
     }
 
     /// Continues with the destination that was taken from index `at`.
-    fn continue_destination(
+    fn apply_attempt_progress(
         &mut self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -193,17 +213,17 @@ impl Dialler {
                 (stage, DialProgress::Rings(code))
             }
             AttemptProgress::Pending(stage) => (stage, DialProgress::Pending),
-            AttemptProgress::Answered(answer) => return self.cancel_other_destinations(core, context, route, answer),
+            AttemptProgress::Answered(answer) => return self.on_destination_answered(core, context, route, answer),
             AttemptProgress::Failed(failed) if route.is_none() => {
                 return self.continue_after_failure(core, context, failed);
             }
             AttemptProgress::Failed(failed) => {
                 // The group's fallback may need the channel before a cancelled INVITE has ended.
-                core.resources.release_egress(&mut core.effects, failed.attempt.number);
+                core.resources.release_egress_channel(&mut core.effects, failed.attempt.number);
                 let next = with_route(core, &mut route, |core| {
                     if fail_over(core, context, &failed) { begin_member(core, context) } else { None }
                 });
-                let Some(stage) = next else { return self.on_member_failed(core, context, failed) };
+                let Some(stage) = next else { return self.on_ring_group_member_failed(core, context, failed) };
                 (stage, DialProgress::Pending)
             }
         };
@@ -212,7 +232,7 @@ impl Dialler {
     }
 
     /// Cancels the other destinations.
-    fn cancel_other_destinations(
+    fn on_destination_answered(
         &mut self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -253,7 +273,7 @@ impl Dialler {
         let wants_dtls = context.settings.fingerprint.is_some()
             && !attempt.offers_dtls_srtp()
             && sdp.as_ref().is_some_and(has_fingerprint);
-        message.iter().for_each(|_| core.record_unusable_answer(context, &attempt, !wants_dtls));
+        message.iter().for_each(|_| core.write_cdr_for_unusable_2xx(context, &attempt, !wants_dtls));
         let turn = if error != SdpError::NoKeys {
             let failure = AttemptFailure::with_cause(error.status().max(488), q850::INCOMPATIBLE_DESTINATION);
             stage::abort_attempt(core, *attempt, failure, "answer cannot be used", FailoverMode::ByCause)
@@ -274,24 +294,26 @@ impl Dialler {
                 FailoverMode::ByCause,
             )
         };
-        self.continue_destination(core, context, (0, None), turn)
+        self.apply_attempt_progress(core, context, (0, None), turn)
     }
 
     /// Handles a member that has no attempt left. With the last one, the group has failed.
-    fn on_member_failed(
+    fn on_ring_group_member_failed(
         &mut self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
         mut failed: Box<FailedAttempt>,
     ) -> DialProgress {
-        let outcomes = self.failure.into_iter().chain([(failed.failure, failed.attempt.has_rung)]);
-        self.failure = outcomes.min_by_key(|(failure, rang)| rank_member_failure(*failure, *rang));
+        let latest = MemberFailure { failure: failed.failure, has_rung: failed.attempt.has_rung };
+        let outcomes = self.failure.into_iter().chain([latest]);
+        self.failure = outcomes.min_by_key(|outcome| rank_member_failure(outcome.failure, outcome.has_rung));
         let group_failure = if self.destinations.is_empty() { self.failure } else { None };
         let Some(outcome) = group_failure else {
-            core.fail_attempt(context, &failed.attempt, &failed.ending);
+            core.close_and_count_failed_attempt(context, &failed.attempt, &failed.ending);
             return DialProgress::Pending;
         };
-        (failed.failure, failed.attempt.has_rung) = outcome;
+        failed.failure = outcome.failure;
+        failed.attempt.has_rung = outcome.has_rung;
         failed.message = None;
         failed.failover = FailoverMode::ByCause;
         self.continue_after_failure(core, context, failed)
@@ -326,7 +348,7 @@ impl Dialler {
         context: &NodeContextWithTime<'_>,
         ending: &EndCause,
     ) {
-        self.current_attempts().for_each(|attempt| core.fail_attempt(context, attempt, ending));
+        self.current_attempts().for_each(|attempt| core.close_and_count_failed_attempt(context, attempt, ending));
     }
 
     /// Abandons the current attempts. `reason` is the Reason header of their CANCELs.
@@ -341,11 +363,11 @@ impl Dialler {
                 DialStage::Inquiring { .. } => {}
                 DialStage::Acquiring { attempt, .. } => core.resources.cancel_egress_request(attempt.number),
                 DialStage::Anchoring { attempt, .. } => {
-                    core.resources.release_egress(&mut core.effects, attempt.number)
+                    core.resources.release_egress_channel(&mut core.effects, attempt.number)
                 }
                 DialStage::Adopting(adoption) => {
                     adoption.end_remaining_dialogs(core, context);
-                    core.resources.release_egress(&mut core.effects, adoption.attempt.number);
+                    core.resources.release_egress_channel(&mut core.effects, adoption.attempt.number);
                 }
                 DialStage::Trying(outgoing) => outgoing.abandon_all_invites(core, context, reason),
             }
@@ -356,17 +378,17 @@ impl Dialler {
 /// Advances the route past a failed attempt. If another one is left, closes the CDR row and returns `true`.
 fn fail_over(core: &mut CommonState, context: &NodeContextWithTime<'_>, failed: &FailedAttempt) -> bool {
     let attempt = &failed.attempt;
-    let requester = failed.attempt.paying_caller().or(core.caller.as_deref());
+    let requester = failed.attempt.forwarding_or_transferring_caller().or(core.caller.as_deref());
     let dialled = requester.map(|caller| caller.called.clone()).unwrap_or_default();
     match failed.failover {
         FailoverMode::Deferred => core.defer_attempt(attempt),
         FailoverMode::Redirected(code) if core.has_attempt_left(context) => {
-            core.close_attempt(context, attempt, &EndCause::new(code, 0, EndedBy::Callee, "redirected"));
+            core.close_attempt_cdr_row(context, attempt, &EndCause::new(code, 0, EndedBy::Callee, "redirected"));
         }
         FailoverMode::ByCause
             if core.decide_failover(context, &dialled, attempt, failed.failure) && core.has_attempt_left(context) =>
         {
-            core.fail_attempt(context, attempt, &failed.ending);
+            core.close_and_count_failed_attempt(context, attempt, &failed.ending);
         }
         FailoverMode::Redirected(_) | FailoverMode::ByCause | FailoverMode::Never => return false,
     }

@@ -85,7 +85,7 @@ pub(crate) fn answer_update(core: &mut CommonState, context: &NodeContextWithTim
 }
 
 fn answer_offer_for_playback(core: &mut CommonState, offer: Bytes) -> Option<Bytes> {
-    if !core.media.is_playing_early() {
+    if !core.media.is_playing_early_media() {
         return None;
     }
     let caller = core.caller.as_mut()?;

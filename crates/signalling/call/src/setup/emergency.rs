@@ -64,7 +64,13 @@ impl EmergencyCallerSite {
     }
 
     /// Stores the site in `caller`, and expects a callback. `is_supplied` means that the INVITE has its own location.
-    fn store_in_caller(self, core: &mut CommonState, caller: &mut Caller, plan: &PlannedAttempts, is_supplied: bool) {
+    fn apply_and_expect_callback(
+        self,
+        core: &mut CommonState,
+        caller: &mut Caller,
+        plan: &PlannedAttempts,
+        is_supplied: bool,
+    ) {
         let findings = caller.findings.get_or_insert_default();
         findings.set_emergency(if plan.is_test { EmergencyRole::Test } else { EmergencyRole::Call });
         findings.callback = self.number.map(|number| number.to_string());
@@ -130,13 +136,13 @@ pub(crate) fn prepare_call(core: &mut CommonState, context: &NodeContextWithTime
     let Some(mut caller) = core.caller.take() else { return };
     let presented = numbers::presented_number(context, &caller.source, &invite).and_then(|number| number.parse().ok());
     let site = EmergencyCallerSite::of_party(context.view, &caller.source, presented, caller.presented_number());
-    site.store_in_caller(core, &mut caller, plan, pidf::conveys_location(&invite));
+    site.apply_and_expect_callback(core, &mut caller, plan, pidf::conveys_location(&invite));
     core.caller = Some(caller);
     core.renew_callers_tag();
 }
 
-/// Like [`prepare_call`], for a transfer by `payer` on side `by`. `known_as` has the numbers of legs A and B. The site is
-/// the remaining party's if that is a colleague with a location, or else the transferor's.
+/// Like [`prepare_call`], for a transfer by `payer` on side `by`. `known_as` has the numbers of legs A and B. The site
+/// is the remaining party's if that is a colleague with a location, or else the transferor's.
 pub(crate) fn prepare_transfer(
     core: &mut CommonState,
     context: &NodeContextWithTime<'_>,
@@ -166,8 +172,8 @@ pub(crate) fn prepare_transfer(
     store_transfer(core, site, payer, plan);
 }
 
-/// Like [`prepare_call`], for a callee's 3xx that names an emergency number. The site is that of `originator`, which placed
-/// the call, because the callee is not a party to it.
+/// Like [`prepare_call`], for a callee's 3xx that names an emergency number. The site is that of `originator`, which
+/// placed the call, because the callee is not a party to it.
 pub(crate) fn prepare_redirect(
     core: &mut CommonState,
     context: &NodeContextWithTime<'_>,
@@ -183,12 +189,12 @@ pub(crate) fn prepare_redirect(
 
 /// Stores the details of an emergency leg that the caller has not dialled. `payer` is that leg's caller.
 fn store_transfer(core: &mut CommonState, site: EmergencyCallerSite, payer: &mut Caller, plan: &PlannedAttempts) {
-    site.store_in_caller(core, payer, plan, false);
+    site.apply_and_expect_callback(core, payer, plan, false);
     if let Some(caller) = &mut core.caller {
         let findings = caller.findings.get_or_insert_default();
         findings.transfer = payer.findings.take();
         findings.transfer_number = plan.attempts.first().map(|first| first.called.to_string()).unwrap_or_default();
-        findings.transfer_attempts.retain(|attempt| core.resources.acquired_target(*attempt).is_some());
+        findings.transfer_attempts.retain(|attempt| core.resources.egress_target_of_attempt(*attempt).is_some());
         findings.without_location.clear();
     }
 }

@@ -269,7 +269,7 @@ impl CommonState {
         attempt.apply_hop_srtp_policy(context, &mut self.media, MediaSide::B);
         // A later negotiation takes precedence.
         if self.media.may_terminate_srtp()
-            && self.media.open_offer() == Some(MediaSide::A)
+            && self.media.side_with_open_offer() == Some(MediaSide::A)
             && let Some(offer) = self.pending_sdp_offer(attempt.client)
         {
             self.media.set_last_sent_offer(MediaSide::B, &offer);
@@ -278,7 +278,7 @@ impl CommonState {
 
     /// Applies the `sdp` of a 2xx that differs from the callee's early SDP, on which we have completed an exchange with
     /// the caller. The relay hides a new address from the caller, and unusable SDP changes nothing.
-    pub(crate) fn follow_final_sdp(&mut self, sdp: Option<&Bytes>) {
+    pub(crate) fn apply_changed_2xx_sdp(&mut self, sdp: Option<&Bytes>) {
         if let Some(body) = sdp
             && sdp != self.leg_pairs[0].early_sdp.as_ref()
         {
@@ -305,7 +305,7 @@ impl CommonState {
     }
 
     /// Removes the early dialogs created by `invite`, the client transaction of one of several parallel INVITEs.
-    pub(crate) fn forget_fork(&mut self, context: &NodeContextWithTime<'_>, invite: u32) {
+    pub(crate) fn drop_early_dialogs_of_invite(&mut self, context: &NodeContextWithTime<'_>, invite: u32) {
         let caller = self.setup.invite.clone();
         let is_gone = |path: &LegPair| path.invite == invite;
         let mut gone = self.leg_pairs.iter().filter(|path| is_gone(path));

@@ -28,7 +28,7 @@ pub(super) fn write_forwarding_headers(
     let reads = |header: ForwardingHeader| trunk.forwarding_headers.contains(&header);
     let mut all = Vec::<Diversion>::new();
     if let Some(invite) = core.setup.invite.as_deref() {
-        let hiding = TopologyHiding::of_setup(context, caller, invite, host, &attempt.callee());
+        let hiding = TopologyHiding::for_initial_invite(context, caller, invite, host, &attempt.callee());
         all.extend(history::diversions(invite).into_iter().filter_map(|it| hiding.visible_diversion(it)));
         if all.is_empty() && own.is_empty() && reads(ForwardingHeader::HistoryInfo) {
             // It may record something else, such as the service number that was dialled (RFC 8119).
@@ -58,7 +58,7 @@ fn own_diversions(
     // The tables do not show the cause of the latest fallback if several causes lead to one destination.
     let mut missed = core.setup.route.as_ref().and_then(|route| route.missed);
     let mut own = Vec::new();
-    for forwarder in context.view.forwarders(&caller.called, &caller.decided_destinations(), &attempt.plan) {
+    for forwarder in context.view.forwarders(&caller.called, &caller.destinations_from_lookup(), &attempt.plan) {
         let reason = match missed.take_if(|_| forwarder.on_failure).or(forwarder.missed) {
             Some(missed) => diversion_reason(missed),
             None if forwarder.on_failure => "no-answer",

@@ -21,7 +21,7 @@ use sip::uri::unescape;
 impl CommonState {
     /// Counts an attempt for fraud control, and requests its trunk's channel and its payers' channels, CPS and credit.
     pub(crate) fn reserve_for_attempt(&mut self, context: &NodeContextWithTime<'_>, attempt: &CallAttempt) {
-        let payer = attempt.paying_caller();
+        let payer = attempt.forwarding_or_transferring_caller();
         let bill_to = attempt.paying_accounts();
         let plan = &attempt.plan;
         let flags = attempt.flags;
@@ -44,7 +44,7 @@ impl CommonState {
             credit_control::initial_reservations(self, context, payer, plan)
         };
         if let Some(caller) = payer.or(self.caller.as_deref()) {
-            let decided = caller.decided_destinations();
+            let decided = caller.destinations_from_lookup();
             for pool in
                 context.view.list_leg_pools(plan, caller.source.to_routing_origin().account(), &caller.called, &decided)
             {
@@ -52,7 +52,7 @@ impl CommonState {
             }
         }
         if payer.is_none() && (flags.is_emergency || flags.is_callback) {
-            self.note_callers_line(context);
+            self.add_caller_channel_pool(context);
         }
         let seed = self.rng.next_u64();
         self.resources.note_egress_request(attempt, plan.target.clone(), bill_to);
@@ -67,7 +67,7 @@ impl CommonState {
     }
 
     /// Records that the call needs a channel of the SIP user that places it, if that has a cluster-wide limit.
-    pub(crate) fn note_callers_line(&mut self, context: &NodeContextWithTime<'_>) {
+    pub(crate) fn add_caller_channel_pool(&mut self, context: &NodeContextWithTime<'_>) {
         let Some(TrunkOrUser::User(user)) = self.caller.as_ref().map(|caller| &caller.source) else { return };
         if let Some(pool) = context.view.find_pool(PoolKind::Line, &user.name) {
             self.resources.pools.add_pool(pools::CALLER, pool.name.clone());
@@ -128,7 +128,7 @@ fn plan_as(
     if let Some(decision) = caller.lookup_decision().filter(|decision| !decision.trunks.is_empty()) {
         route = &decision.trunks;
     }
-    let destinations = caller.decided_destinations();
+    let destinations = caller.destinations_from_lookup();
     let tested_gateway = context.settings.test_calls.required_gateway(&caller.call_id);
     let is_callback = caller.is_emergency_callback();
     let called_back = is_callback.then(|| caller.called.parse().ok()).flatten();

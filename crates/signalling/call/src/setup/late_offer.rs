@@ -48,10 +48,10 @@ pub(crate) fn prepare_for_answer(
     answer: &AnsweredAttempt,
 ) -> bool {
     let has_offered = core.setup.reliability.as_ref().is_some_and(|own| own.offered_in.is_some());
-    if !has_offered || answer.message.is_none() || !core.has_made_offer() {
+    if !has_offered || answer.message.is_none() || !core.has_generated_offer_for_callee() {
         return false;
     }
-    if dialog_with_offer(core).is_none() || core.media.open_offer().is_some() {
+    if dialog_with_offer(core).is_none() || core.media.side_with_open_offer().is_some() {
         // The keys in this answer refer to our first offer, whatever another fork has chosen from it.
         core.media.legs[MediaSide::B.index()].remote = None;
         if let Some(offer) = core.pending_sdp_offer(answer.attempt.client) {
@@ -59,7 +59,7 @@ pub(crate) fn prepare_for_answer(
         }
         return false;
     }
-    core.follow_final_sdp(answer.sdp.as_ref());
+    core.apply_changed_2xx_sdp(answer.sdp.as_ref());
     core.change.reinvite = Some(TransferReinvite::optional_update(MediaSide::B, context.now.mono));
     true
 }

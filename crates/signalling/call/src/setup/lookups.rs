@@ -71,8 +71,8 @@ pub(crate) fn next_request(core: &CommonState, context: &NodeContextWithTime<'_>
     Some(Request { lookup: row.clone(), called, caller: shown, description: None })
 }
 
-/// Like [`next_request`], for the outside number of a forwarded or transferred attempt, as if its account had dialled it.
-/// `payer` is the transferor.
+/// Like [`next_request`], for the outside number of a forwarded or transferred attempt, as if its account had dialled
+/// it. `payer` is the transferor.
 pub(crate) fn next_request_for_attempt(
     core: &CommonState,
     context: &NodeContextWithTime<'_>,
@@ -85,7 +85,8 @@ pub(crate) fn next_request_for_attempt(
     if lookups.is_empty() {
         return None;
     }
-    let is_forwarded = is_redirected || attempt.forwarded_by.is_some() || caller.decided_number().is_some();
+    let is_forwarded =
+        is_redirected || attempt.forwarded_by.is_some() || caller.destination_number_from_lookup().is_some();
     let is_new = attempt.plan.is_some() && (payer.is_some() || is_forwarded);
     if !is_new || core.is_emergency() || context.view.may_be_emergency(&attempt.called) {
         return None;
@@ -158,7 +159,8 @@ pub(crate) fn apply_reply(
     name.map(|name| set_name(caller, name))
 }
 
-/// Like [`apply_reply`], for a request of [`next_request_for_attempt`]. An LRN replaces the attempt and its alternatives.
+/// Like [`apply_reply`], for a request of [`next_request_for_attempt`]. An LRN replaces the attempt and its
+/// alternatives.
 pub(crate) fn apply_reply_for_attempt(
     core: &mut CommonState,
     context: &NodeContextWithTime<'_>,
@@ -175,7 +177,8 @@ pub(crate) fn apply_reply_for_attempt(
     let was_dipped = known.is_dipped;
     let verdict = record_outcome(core, context, &mut known, request, reply);
     let ported = if was_dipped { None } else { known.lrn().map(|lrn| Ported { number: request.called, lrn }) };
-    let (Some(route), Some(caller)) = (&mut core.setup.route, attempt.paying_caller().or(core.caller.as_deref()))
+    let (Some(route), Some(caller)) =
+        (&mut core.setup.route, attempt.forwarding_or_transferring_caller().or(core.caller.as_deref()))
     else {
         return Ok(());
     };
@@ -186,7 +189,7 @@ pub(crate) fn apply_reply_for_attempt(
         core.rng.next_u64(),
     );
     let trunks: &[String] = match caller.lookup_decision() {
-        Some(decision) if caller.decided_number() == Some(request.called) => &decision.trunks,
+        Some(decision) if caller.destination_number_from_lookup() == Some(request.called) => &decision.trunks,
         Some(_) | None => &[],
     };
     let planned = verdict.and_then(|_| {
@@ -257,8 +260,9 @@ fn with_trunks(view: &View, row: &Lookup, answer: Answer) -> Result<Answer, Fail
     for target in &answer.route {
         let is_at = |gateway: &Gateway| {
             let (host, port) = split_host_port(target).unwrap_or_default();
-            let own = gateway.host_port();
-            host.trim_matches(['[', ']']).eq_ignore_ascii_case(own.0) && port.zip(own.1).is_none_or(|(a, b)| a == b)
+            let (own_host, own_port) = gateway.host_port();
+            host.trim_matches(['[', ']']).eq_ignore_ascii_case(own_host)
+                && port.zip(own_port).is_none_or(|(a, b)| a == b)
         };
         let egress = |name: &Name| view.trunk(name).and_then(|trunk| trunk.egress.as_ref());
         let fits = |name: &&Name| ***name == **target || egress(name).is_some_and(|to| to.gateways.iter().any(is_at));

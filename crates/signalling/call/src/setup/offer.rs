@@ -65,7 +65,9 @@ pub(crate) fn prepare_media(
     let heard = core.signalling_address_of(stays).unwrap_or(hop.remote.ip());
     // The address in a placed call's offer is a placeholder.
     let declared = if !core.is_placed_by_api() || heard.is_unspecified() { offer.as_deref() } else { None };
-    let mut peers = [kept.unwrap_or_else(|| context.locals.media_peer(heard, party_media_address(heard, declared))); 2];
+    let mut peers = [kept
+        .unwrap_or_else(|| context.locals.peer_ip_for_media_routing(heard, party_media_address(heard, declared)));
+        2];
     peers[attempt.new_leg_side().index()] = hop.media_peer(peers[0]);
     let ports = media.needed_ports(offer.map_or(1, |offer| offer.media_count()), peers);
     // Only the relay can tell whether a port is on the route to its party.
@@ -89,7 +91,7 @@ pub(super) fn apply_party_settings(
     } else {
         attempt.media.as_deref_mut().unwrap_or(&mut core.media).reset_callee_leg(seed);
     }
-    let payer = attempt.paying_caller().or(core.caller.as_deref())?;
+    let payer = attempt.forwarding_or_transferring_caller().or(core.caller.as_deref())?;
     let dialled = E164::dialled(&payer.called)
         .and_then(|number| context.view.number_from(payer.source.to_routing_origin(), number));
     let dids = [dialled, attempt.plan.forwarded_by.as_ref()];
@@ -121,7 +123,7 @@ fn preconditions_of(core: &CommonState, attempt: &CallAttempt) -> Option<[Precon
     let stays = attempt.new_leg_side().other();
     let mut legs = [callee.and_then(|trunk| trunk.preconditions).unwrap_or(Preconditions::Off); 2];
     if attempt.requester.is_some() {
-        legs[stays.index()] = core.media.preconditions_in_use(stays);
+        legs[stays.index()] = core.media.precondition_mode_from_last_sdp(stays);
         return Some(legs);
     }
     let caller = core.caller.as_deref()?;
@@ -172,15 +174,16 @@ pub(crate) fn write_offer(
     attempt.apply_hop_srtp_policy(context, media, side);
     let written = match attempt.find_srtp_mismatch(context, media.may_terminate_srtp()) {
         Some(unfit) => Err((unfit, AttemptFailure::Unfit)),
-        None if is_ours => {
-            media.own_offer(attempt.flags.is_emergency).map(Some).map_err(|error| failure_for_sdp_error(media, error))
-        }
+        None if is_ours => media
+            .build_own_offer_to_callee(attempt.flags.is_emergency)
+            .map(Some)
+            .map_err(|error| failure_for_sdp_error(media, error)),
         None => standing
             .and_then(|offer| offer.map(|offer| media.process_parsed_offer(side.other(), offer)).transpose())
             .map_err(|error| failure_for_sdp_error(media, error)),
     };
     let is_plain = media.offers_plain_rtp(side);
-    own.iter_mut().for_each(|own| own.omit_early_media());
+    own.iter_mut().for_each(|own| own.discard_early_relay_updates());
     attempt.media = own;
     let has_left = core.leg_pairs.first().is_some_and(|path| path.leg(side).has_hung_up);
     if has_left {
@@ -194,7 +197,7 @@ pub(crate) fn write_offer(
 
 /// Whether an attempt's early media is kept from the other party.
 pub(crate) fn suppresses_early_media(core: &CommonState, attempt: &CallAttempt) -> bool {
-    let caller = attempt.paying_caller().or(core.caller.as_deref());
+    let caller = attempt.forwarding_or_transferring_caller().or(core.caller.as_deref());
     caller.is_some_and(|caller| peer::suppresses_early_media(caller, attempt.plan.target.trunk()))
 }
 

@@ -116,11 +116,11 @@ impl InviteBranch {
     }
 
     /// Selects UDP if the INVITE may have got this status only because it moved to TCP, and returns whether it did.
-    fn return_to_udp(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>, code: u16) -> bool {
+    fn fall_back_to_udp(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>, code: u16) -> bool {
         let attempt = &mut self.attempt;
         let client = core.transactions.client_by_id(attempt.client);
-        let is_refused =
-            client.is_some_and(|it| it.transports.is_refused(context, &it.to, code, attempt.flags.is_emergency));
+        let is_refused = client
+            .is_some_and(|it| it.transports.check_for_udp_fallback(context, &it.to, code, attempt.flags.is_emergency));
         if is_refused {
             attempt.stays_on_udp = true;
             attempt.digest_state = None;
@@ -156,7 +156,7 @@ impl InviteBranch {
 
     /// Whether an immediate 480 may be an unexplained rejection of our SDES keys: the hop requires SRTP, was offered
     /// SDES, and gave no Q.850 cause.
-    fn has_not_explained_key_rejection(&self, message: &Message) -> bool {
+    fn may_be_unexplained_sdes_rejection(&self, message: &Message) -> bool {
         let attempt = &self.attempt;
         attempt.srtp == Srtp::Required && !attempt.offers_dtls_srtp() && message.q850().is_none()
     }
@@ -183,8 +183,8 @@ impl InviteBranch {
             return true;
         }
         // A carrier for which SRTP is optional has rejected something else.
-        let wants_keys =
-            attempt.srtp == Srtp::Required || (attempt.was_optional_srtp_rejected && attempt.is_registered());
+        let wants_keys = attempt.srtp == Srtp::Required
+            || (attempt.was_optional_srtp_rejected && attempt.targets_registered_contacts());
         attempt.offers_handshake = may_shake && wants_keys && !attempt.is_plain;
         attempt.offers_handshake
     }
@@ -205,12 +205,12 @@ impl CallAttempt {
     }
 
     /// Whether the attempt goes to registered contacts.
-    fn is_registered(&self) -> bool {
+    fn targets_registered_contacts(&self) -> bool {
         !matches!(self.plan.target, AttemptTarget::Trunk(_))
     }
 
     /// The maximum ringing time. The last route to an emergency service is not given up while its caller is queued.
-    fn ring_time(&self, context: &NodeContextWithTime<'_>) -> Duration {
+    fn max_ring_time(&self, context: &NodeContextWithTime<'_>) -> Duration {
         let is_queued = self.flags.is_emergency && !self.flags.has_others && self.has_rung;
         let most = if is_queued { context.settings.max_call } else { context.settings.max_ring };
         self.plan.ring_seconds.map_or(most, |seconds| most.min(Duration::from_secs(seconds.into())))
@@ -222,11 +222,11 @@ impl OutgoingInvite {
     pub(crate) fn new(core: &mut CommonState, context: &NodeContextWithTime<'_>, mut attempt: CallAttempt) -> Self {
         core.count_attempt(&mut attempt);
         let remaining_hops = attempt.hops.take_hops_after_first();
-        let ring_until = context.now.mono + attempt.ring_time(context);
+        let ring_until = context.now.mono + attempt.max_ring_time(context);
         let branches = SmallVec::from_iter([InviteBranch::for_sent_invite(core, context, attempt)]);
         let ringing_deadline = context.now.mono + context.settings.max_call;
         let mut outgoing = Self { branches, current: 0, remaining_hops, ring_until, ringing_deadline, refusal: None };
-        outgoing.fork_to_further_hops(core, context);
+        outgoing.fork_to_equal_q_contacts(core, context);
         outgoing
     }
 
@@ -269,8 +269,8 @@ impl OutgoingInvite {
     }
 
     /// Sends the INVITE in parallel to all remaining registered contacts with the same q-value as the current one.
-    fn fork_to_further_hops(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
-        if self.remaining_hops.is_empty() || !self.attempt().is_registered() {
+    fn fork_to_equal_q_contacts(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+        if self.remaining_hops.is_empty() || !self.attempt().targets_registered_contacts() {
             return;
         }
         let first = self.attempt().clone();
@@ -292,14 +292,14 @@ impl OutgoingInvite {
         context: &NodeContextWithTime<'_>,
     ) -> Result<(), AttemptFailure> {
         let mut attempt = self.attempt().clone();
-        core.forget_fork(context, attempt.client);
+        core.drop_early_dialogs_of_invite(context, attempt.client);
         attempt.invite_cseq += 1;
         write_invite::send_or_wake(core, context, &mut attempt)?;
-        self.ring_until = context.now.mono + attempt.ring_time(context);
+        self.ring_until = context.now.mono + attempt.max_ring_time(context);
         let earlier_480 = self.branches[self.current].earlier_480.take();
         self.branches[self.current] =
             InviteBranch { earlier_480, ..InviteBranch::for_sent_invite(core, context, attempt) };
-        self.fork_to_further_hops(core, context);
+        self.fork_to_equal_q_contacts(core, context);
         Ok(())
     }
 
@@ -342,7 +342,7 @@ impl OutgoingInvite {
             status::UNAUTHORIZED | status::PROXY_AUTHENTICATION_REQUIRED if branch.answer_challenge(core, message) => {
                 AttemptAction::Again
             }
-            400..500 if is_first && branch.return_to_udp(core, context, code) => AttemptAction::Again,
+            400..500 if is_first && branch.fall_back_to_udp(core, context, code) => AttemptAction::Again,
             status::SESSION_INTERVAL_TOO_SMALL
                 if !branch.attempt.has_raised_session_interval && branch.adopt_longer_session_interval(message) =>
             {
@@ -356,7 +356,7 @@ impl OutgoingInvite {
             // This is how PJSIP rejects SDES when it wants DTLS-SRTP.
             status::TEMPORARILY_UNAVAILABLE
                 if is_first
-                    && branch.has_not_explained_key_rejection(message)
+                    && branch.may_be_unexplained_sdes_rejection(message)
                     && branch.select_next_key_exchange(context) =>
             {
                 branch.earlier_480 = Some(Box::new(message.clone()));
@@ -386,7 +386,7 @@ impl OutgoingInvite {
             self.branches.iter_mut().for_each(|branch| branch.attempt.has_rung = true);
         }
         if self.attempt().plan.ring_seconds.is_none() {
-            self.ring_until = (context.now.mono + self.attempt().ring_time(context)).min(self.ringing_deadline);
+            self.ring_until = (context.now.mono + self.attempt().max_ring_time(context)).min(self.ringing_deadline);
         }
     }
 
@@ -400,7 +400,7 @@ impl OutgoingInvite {
             // Call forwarding takes precedence over the SIP user's other ringing phones.
             RedirectOutcome::Yes => {
                 self.abandon_other_branches(core, context, None);
-                core.resources.release_egress(&mut core.effects, self.attempt().number);
+                core.resources.release_egress_channel(&mut core.effects, self.attempt().number);
                 AttemptAction::Redirected
             }
             RedirectOutcome::No => self.on_refusal(core, context, HopRefusal::from_response(message)),
@@ -434,7 +434,7 @@ impl OutgoingInvite {
         context: &NodeContextWithTime<'_>,
         refusal: HopRefusal,
     ) -> AttemptAction {
-        let is_registered = self.attempt().is_registered();
+        let is_registered = self.attempt().targets_registered_contacts();
         let is_final = refusal.failure.code() >= 600;
         if self.refusal.as_ref().is_none_or(|best| !is_registered || refusal.rank() <= best.rank()) {
             self.refusal = Some(refusal);
@@ -442,7 +442,7 @@ impl OutgoingInvite {
         if self.branches.len() > 1 && !is_final {
             let gone = self.branches.remove(self.current);
             self.current = 0;
-            core.forget_fork(context, gone.attempt.client);
+            core.drop_early_dialogs_of_invite(context, gone.attempt.client);
             return AttemptAction::Wait;
         }
         // RFC 3261 §16.7 step 5: a 6xx ends all branches.
@@ -467,7 +467,7 @@ impl OutgoingInvite {
         let number = attempt.number;
         let client = core.transactions.client_by_id(attempt.client);
         if client.is_none_or(|client| client.purpose != RequestPurpose::Abandoned || client.attempt != number) {
-            core.resources.release_egress(&mut core.effects, number);
+            core.resources.release_egress_channel(&mut core.effects, number);
         }
         match message {
             Some(_) => AttemptAction::Refused(*failure),
@@ -491,7 +491,7 @@ impl OutgoingInvite {
     }
 
     /// Handles an INVITE that got no response.
-    pub(crate) fn on_lost(
+    pub(crate) fn on_no_response(
         &mut self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -520,7 +520,7 @@ impl OutgoingInvite {
         context: &NodeContextWithTime<'_>,
         failure: AttemptFailure,
     ) -> AttemptAction {
-        let failure = if self.attempt().is_registered() { AttemptFailure::Absent } else { failure };
+        let failure = if self.attempt().targets_registered_contacts() { AttemptFailure::Absent } else { failure };
         self.on_refusal(core, context, HopRefusal { failure, message: None })
     }
 
@@ -544,7 +544,7 @@ impl OutgoingInvite {
         }
         if now >= self.ring_until {
             self.abandon_all_invites(core, context, Some("Q.850;cause=19"));
-            if self.attempt().has_rung || self.attempt().is_registered() {
+            if self.attempt().has_rung || self.attempt().targets_registered_contacts() {
                 return AttemptAction::Failed(
                     AttemptFailure::with_cause(status::TEMPORARILY_UNAVAILABLE, q850::NO_ANSWER),
                     "no answer",
@@ -567,7 +567,7 @@ impl OutgoingInvite {
             abandon_current_invite(core, context, attempt, attempt.client != current, reason);
         }
         if let Some(abandoned) = core.transactions.client_by_id(current).and_then(|client| client.abandoned.as_mut()) {
-            abandoned.holds_credit = self.attempt().has_late_payer();
+            abandoned.holds_credit = self.attempt().has_payer_for_unused_answer();
         }
     }
 
@@ -588,7 +588,7 @@ impl OutgoingInvite {
         let current = std::mem::take(&mut self.current);
         self.branches.swap(0, current);
         for branch in self.branches.drain(1..) {
-            core.forget_fork(context, branch.attempt.client);
+            core.drop_early_dialogs_of_invite(context, branch.attempt.client);
             abandon_current_invite(core, context, &branch.attempt, true, reason);
         }
     }
@@ -634,7 +634,7 @@ fn abandon_current_invite(
             client.abandoned = Some(Box::new(AbandonedAttempt { attempt: attempt.clone(), holds_credit: false }));
         }
     } else if !keeps_channel {
-        core.resources.release_egress(&mut core.effects, attempt.number);
+        core.resources.release_egress_channel(&mut core.effects, attempt.number);
     }
     abandoned_invite::abandon_invite(core, context, attempt.client, reason);
 }

@@ -20,7 +20,7 @@ const MAX_PRECONDITION_WAIT: Duration = Duration::from_secs(4);
 /// Whether a request is an offer with which the caller may report its reservation to us.
 pub(crate) fn is_report(core: &CommonState, request: &IncomingRequest) -> bool {
     core.media.has_local_preconditions(MediaSide::A)
-        && core.media.is_agreed()
+        && core.media.has_sdp_from_both_sides()
         && request.side == MediaSide::A
         && matches!(request.message.method(), Method::Update | Method::Prack)
         && request.message.has_sdp()

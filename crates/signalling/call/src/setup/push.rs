@@ -21,7 +21,7 @@ pub(super) fn request_push(
 ) -> Option<()> {
     let (AttemptTarget::User(user), Some(hop)) = (&attempt.plan.target, attempt.hops.front()) else { return None };
     context.view.tables().push_gateway(user, PushAddress::of(hop.uri.as_deref()?)?.provider)?;
-    let caller = attempt.paying_caller().or(core.caller.as_deref())?;
+    let caller = attempt.forwarding_or_transferring_caller().or(core.caller.as_deref())?;
     let is_shown = !caller.requests_privacy
         && caller.identity.shown_to(caller.source.to_routing_origin(), &attempt.plan).is_some();
     let call_id = attempt.call_id.clone();

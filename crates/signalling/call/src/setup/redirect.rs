@@ -77,7 +77,8 @@ pub(crate) fn follow_redirect(
         }
     }
     let may_redirect = followed == RedirectOutcome::No && !is_emergency;
-    let originator = if may_redirect { attempt.paying_caller().or(core.caller.as_deref()) } else { None };
+    let originator =
+        if may_redirect { attempt.forwarding_or_transferring_caller().or(core.caller.as_deref()) } else { None };
     let Some(origin) = originator.map(|caller| caller.source.to_routing_origin()) else { return followed };
     let is_refused = |dialled: String| {
         let refusal = match is_customer {
@@ -113,7 +114,7 @@ fn insert(
     if route.redirects >= context.settings.max_redirects {
         return RedirectOutcome::No;
     }
-    let originator = attempt.paying_caller().unwrap_or(caller).source.clone();
+    let originator = attempt.forwarding_or_transferring_caller().unwrap_or(caller).source.clone();
     let redirected = &attempt.plan;
     let is_emergency = attempt.flags.is_emergency;
     let is_customer = is_customer(context, redirected, is_emergency);

@@ -178,7 +178,7 @@ pub(crate) fn send_with_callers_headers(
     let omitted = emergency::omitted_headers(&caller, attempt);
     let decided = caller.lookup_decision().map_or(&[][..], |decision| &decision.headers);
     let sent = send_invite(core, context, &caller, &details, attempt, content, |builder, host| {
-        let hiding = TopologyHiding::of_setup(context, &caller, invite, host, &callee);
+        let hiding = TopologyHiding::for_initial_invite(context, &caller, invite, host, &callee);
         hiding.without_headers(omitted).with_decided_headers(decided).copy_headers(builder, invite);
         signatures.iter().for_each(|identity| builder.add(Name::Identity, identity));
     });
@@ -337,7 +337,7 @@ pub(crate) fn write_from(builder: &mut MessageBuilder, to: &RequestAddressContex
             builder.add_pieces(Name::From, &[&name, "<sip:", &user, verstat, "@", host, mark, ">;tag=", tag]);
         }
         // 3GPP TS 23.003 §13.7. A callee that rejects anonymous calls still takes these.
-        None if caller.is_unavailable() => {
+        None if caller.is_caller_id_unavailable() => {
             builder.add_pieces(Name::From, &["\"Unavailable\" <sip:unavailable@unknown.invalid>;tag=", tag]);
         }
         None => builder.add_pieces(Name::From, &["\"Anonymous\" <sip:anonymous@anonymous.invalid>;tag=", tag]),

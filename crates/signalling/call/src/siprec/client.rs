@@ -83,7 +83,7 @@ impl SiprecSession {
         self.leg = None;
         self.answer = None;
         if self.streams.take().is_some() {
-            self.request_from_relay(core, SiprecRequest::Close);
+            self.send_relay_request(core, SiprecRequest::Close);
         }
     }
 
@@ -172,7 +172,7 @@ impl SiprecSession {
         if code < 200 {
             return self.set_request_deadline(context, |egress| egress.progress_seconds);
         }
-        self.report_gateway(
+        self.report_gateway_outcome(
             core,
             if code == status::SERVICE_UNAVAILABLE { GatewayOutcome::Unavailable(None) } else { GatewayOutcome::Alive },
         );
@@ -199,7 +199,7 @@ impl SiprecSession {
         }
     }
 
-    pub(super) fn on_lost(
+    pub(super) fn on_no_response(
         &mut self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -216,12 +216,12 @@ impl SiprecSession {
                 (tls.map_or(GatewayOutcome::Unreachable, GatewayOutcome::Tls), SiprecFailure::Unreachable)
             }
         };
-        self.report_gateway(core, outcome);
+        self.report_gateway_outcome(core, outcome);
         self.end_and_schedule_retry(core, context, failure);
     }
 
     /// Reports the outcome of an initial INVITE, so that other calls try a working gateway first.
-    fn report_gateway(&self, core: &mut CommonState, outcome: GatewayOutcome) {
+    fn report_gateway_outcome(&self, core: &mut CommonState, outcome: GatewayOutcome) {
         if let Some(gateway) = self.hops.front().and_then(|hop| hop.gateway.clone()) {
             core.effects.push_back(Effect::Outcome { trunk: self.trunk.name.clone(), gateway, outcome });
         }
@@ -247,7 +247,7 @@ impl SiprecSession {
         self.hops.clear();
         self.apply_recorder_stream_targets(core, &targets);
         if is_new {
-            self.request_from_relay(core, SiprecRequest::Report { failure: None });
+            self.send_relay_request(core, SiprecRequest::Report { failure: None });
         }
         core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         Ok(())

@@ -44,7 +44,7 @@ impl SiprecSession {
             self.answer = core
                 .transactions
                 .server_by_id(server)
-                .and_then(|sent| sent.await_ack(context, bytes, cseq.number, None));
+                .and_then(|sent| sent.create_2xx_retransmission(context, bytes, cseq.number, None));
         } else if code == status::OK && method == Method::Bye {
             self.leg = None;
             self.end_and_schedule_retry(core, context, SiprecFailure::Ended);

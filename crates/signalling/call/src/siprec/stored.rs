@@ -45,7 +45,11 @@ pub(crate) fn take_over(core: &mut CommonState, context: &NodeContextWithTime<'_
     each_session(core, |session, core| {
         session.origin.version = session.origin.version.saturating_add(TAKEOVER_CSEQ_GAP + core.takeover_cseq_gap());
         if let Some(leg) = &mut session.leg {
-            leg.take_over(&context.locals.filter_for_trunk(Some(&session.trunk)), core.takeover_cseq_gap(), false);
+            leg.adapt_after_takeover(
+                &context.locals.filter_for_trunk(Some(&session.trunk)),
+                core.takeover_cseq_gap(),
+                false,
+            );
         }
     });
 }

@@ -18,14 +18,20 @@ use primitives::clock::Instant;
 use sip::{q850, status};
 use std::time::Duration;
 
+#[derive(Clone, Debug)]
+struct PendingInquiry {
+    id: u32,
+    query: ExternalQuery,
+}
+
 /// A call that waits for one of those steps.
 #[derive(Clone, Debug)]
 pub(crate) struct AdmittingState {
     /// When the caller started waiting.
     pub(crate) since: Instant,
     pub(crate) until: Instant,
-    /// The pending inquiry, with its ID.
-    inquiry: Option<Box<(u32, ExternalQuery)>>,
+
+    inquiry: Option<Box<PendingInquiry>>,
 }
 
 impl AdmittingState {
@@ -35,7 +41,7 @@ impl AdmittingState {
     }
 
     /// Asks the cluster to verify the original caller ID of a call that a PBX forwards.
-    pub(super) fn check_delivery(
+    pub(super) fn request_forwarded_caller_id_check(
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
         claim: DeliveredCallerId,
@@ -61,13 +67,15 @@ impl AdmittingState {
         context: &NodeContextWithTime<'_>,
         since: Instant,
     ) -> State {
-        let caller =
-            core.caller.as_ref().filter(|it| it.needs_channel(context) && core.resources.admitted_trunk().is_none());
+        let caller = core
+            .caller
+            .as_ref()
+            .filter(|it| it.needs_channel(context) && core.resources.ingress_trunk_with_channel().is_none());
         let state = Self::new(context, since);
         let Some(place) = caller.and_then(|caller| caller.source.channel_limit_target(context.view)) else {
             return state.start_next_inquiry(core, context);
         };
-        core.note_callers_line(context);
+        core.add_caller_channel_pool(context);
         core.resources.request_ingress_channel(&mut core.effects, place);
         State::Admitting(state)
     }
@@ -98,7 +106,7 @@ impl AdmittingState {
     /// may cost money.
     fn verify_signature(self, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> State {
         match shaken::verify_call(core, context) {
-            Ok(()) => self.look_up(core, context),
+            Ok(()) => self.start_next_lookup_or_route(core, context),
             Err(failure) => {
                 final_response::reject_invite_with_phrase(
                     core,
@@ -120,7 +128,7 @@ impl AdmittingState {
 
     /// Makes the next lookup, or routes the call if there is none. The call's results so far decide which one is next,
     /// so a node that takes over repeats only the one that was pending.
-    fn look_up(self, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> State {
+    fn start_next_lookup_or_route(self, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> State {
         match core.caller.as_deref().and_then(|caller| lookups::next_request(core, context, caller)) {
             Some(request) => self.wait_for_inquiry(core, context, request.timeout(), ExternalQuery::Lookup(request)),
             None => CallingState::route_call(core, context, Ok(()), self.since, Self::delay_possible_loop),
@@ -138,7 +146,11 @@ impl AdmittingState {
         // After our 100 the caller no longer retransmits, so no other node would learn of the call.
         core.effects.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
         core.effects.push_back(Effect::Inquire { id, inquiry: Box::new(inquiry.clone()) });
-        State::Admitting(Self { until: context.now.mono + timeout, inquiry: Some(Box::new((id, inquiry))), ..self })
+        State::Admitting(Self {
+            until: context.now.mono + timeout,
+            inquiry: Some(Box::new(PendingInquiry { id, query: inquiry })),
+            ..self
+        })
     }
 
     /// Uses the reply to the inquiry, or its absence at the deadline.
@@ -148,11 +160,11 @@ impl AdmittingState {
         context: &NodeContextWithTime<'_>,
         reply: Option<ExternalQueryReply>,
     ) -> State {
-        let Some((_, ExternalQuery::Lookup(request))) = self.inquiry.as_deref() else {
+        let Some(PendingInquiry { query: ExternalQuery::Lookup(request), .. }) = self.inquiry.as_deref() else {
             return self.verify_signature(core, context);
         };
         match lookups::apply_reply(core, context, request, reply) {
-            Ok(()) => self.look_up(core, context),
+            Ok(()) => self.start_next_lookup_or_route(core, context),
             Err(LookupRejection { code, q850, reason }) => {
                 ClearingState::reject_before_dialling(core, context, code, q850, reason)
             }
@@ -166,8 +178,8 @@ impl AdmittingState {
         event: StateMachineEvent,
     ) -> State {
         let is_late = context.now.mono >= self.until;
-        match (event, self.inquiry.as_ref().map(|inquiry| inquiry.0)) {
-            (StateMachineEvent::DeliveryChecked(original), None) if !core.resources.is_waiting() => {
+        match (event, self.inquiry.as_ref().map(|inquiry| inquiry.id)) {
+            (StateMachineEvent::DeliveryChecked(original), None) if !core.resources.has_pending_requests() => {
                 if let Some((caller, original)) = core.caller.as_deref_mut().zip(original) {
                     forwarded::present_original_caller(caller, original);
                 }
@@ -184,7 +196,7 @@ impl AdmittingState {
                 if let ExternalQueryReply::Join(code, reason) = &**reply =>
             {
                 match code {
-                    0 if core.resources.is_waiting() => State::Admitting(self),
+                    0 if core.resources.has_pending_requests() => State::Admitting(self),
                     0 => self.start_next_inquiry(core, context),
                     _ => ClearingState::reject_before_dialling(core, context, *code, q850::CALL_REJECTED, reason),
                 }
@@ -201,7 +213,7 @@ impl AdmittingState {
                 "trunk did not answer",
             ),
             (StateMachineEvent::Cancelled { .. }, _) => {
-                ClearingState::after_unanswered_end(core, context, None, &EndCause::cancelled())
+                ClearingState::reject_invite_and_end_call(core, context, None, &EndCause::cancelled())
             }
             (StateMachineEvent::Hangup { reason }, _) => ClearingState::reject_before_dialling(
                 core,

@@ -62,7 +62,7 @@ impl AnnouncingRejectionState {
             return rejection.send_and_write_cdr(core, context);
         };
         if let Rejection::Failed(failed) = &rejection {
-            core.resources.release_egress(&mut core.effects, failed.attempt.number);
+            core.resources.release_egress_channel(&mut core.effects, failed.attempt.number);
             core.drop_early_dialogs(context);
         }
         let (Some(caller), Ok(Some(offer))) = (core.caller.clone(), core.callers_offer()) else {
@@ -77,7 +77,7 @@ impl AnnouncingRejectionState {
         let heard = caller.flow.remote.ip();
         let ports = core.media.needed_ports(
             offer.media_count(),
-            [context.locals.media_peer(heard, party_media_address(heard, Some(&offer))); 2],
+            [context.locals.peer_ip_for_media_routing(heard, party_media_address(heard, Some(&offer))); 2],
         );
         if core.resources.has_relay_ports() || ports.iter().flatten().all(RelayPortRequest::can_keep_advertised_address)
         {

@@ -109,7 +109,7 @@ impl AnsweringState {
         let edge_bypass = EdgeBypassAnswer::start_waiting_for_ack(core, context);
         let fallbacks = (missing_ack_check.is_some() || edge_bypass.is_some())
             .then(|| Box::new(LateAckFallbacks { missing_ack_check, edge_bypass }));
-        Ok(State::Answering(Self { call, channels: core.resources.acquired_targets().len(), fallbacks }))
+        Ok(State::Answering(Self { call, channels: core.resources.held_egress_channels().len(), fallbacks }))
     }
 
     pub(super) fn poll_timeout(&self, core: &CommonState) -> Option<Instant> {
@@ -155,7 +155,7 @@ impl AnsweringState {
                     || core.takeover.must_move_caller
                     || core.media.has_recording()
                     || core.media.has_local_party()
-                    || core.resources.acquired_targets().len() != self.channels;
+                    || core.resources.held_egress_channels().len() != self.channels;
                 let mut point = if has_changed { CheckpointKind::SessionChanged } else { CheckpointKind::Acknowledged };
                 if let Some(client) = late {
                     forward::forward_late_answer(core, context, MediaSide::A, client, &message);
@@ -180,7 +180,7 @@ impl AnsweringState {
             }
             // The previous node has served the caller, which has therefore ignored this node's 200.
             StateMachineEvent::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE } if is_in_doubt => {
-                self.call.ended_at(Now::default()).on_event(core, context, event)
+                self.call.with_backdated_end(Now::default()).on_event(core, context, event)
             }
             other => match self.call.on_event(core, context, other) {
                 // Stay in this state until the ACK, whatever else happens in the dialog.
@@ -202,12 +202,13 @@ fn rewrite_sdp_for_caller(
         // An UPDATE followed a fork's early answer. If it was this fork, the caller's session stands (RFC 3261
         // §13.2.1, RFC 6337 §3.1.1).
         if core.leg_pairs[0].is_renegotiated {
-            core.follow_final_sdp(sdp.as_ref());
+            core.apply_changed_2xx_sdp(sdp.as_ref());
             return Ok(core.media.last_sent_sdp(MediaSide::A));
         }
         core.media.reopen_offer(MediaSide::A, offer);
     }
-    let early_answer = || if core.has_made_offer() { core.leg_pairs[0].early_sdp.clone() } else { None };
+    let early_answer =
+        || if core.has_generated_offer_for_callee() { core.leg_pairs[0].early_sdp.clone() } else { None };
     let Some(body) = sdp.or_else(early_answer) else {
         // RFC 3261 §13.2.1: the 2xx need not repeat this fork's early SDP. Apply it again, because the caller may have
         // missed it and another fork may have reconfigured the relay since.
@@ -219,7 +220,11 @@ fn rewrite_sdp_for_caller(
             return Ok(Some(sdp));
         }
         core.media.close_offer();
-        return Ok(if offered && core.media.is_agreed() { core.media.last_sent_sdp(MediaSide::A) } else { None });
+        return Ok(if offered && core.media.has_sdp_from_both_sides() {
+            core.media.last_sent_sdp(MediaSide::A)
+        } else {
+            None
+        });
     };
     if offered {
         return core.media.process_answer(&mut core.effects, MediaSide::B, &body, true, true).map(Some);

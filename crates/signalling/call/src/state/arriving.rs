@@ -96,7 +96,7 @@ pub(super) fn begin_call(
         return state;
     }
     match claim {
-        Some(claim) => AdmittingState::check_delivery(core, context, claim),
+        Some(claim) => AdmittingState::request_forwarded_caller_id_check(core, context, claim),
         None => AdmittingState::request_ingress_channel(core, context, context.now.mono),
     }
 }

@@ -64,7 +64,7 @@ impl CallingState {
             };
             return ClearingState::reject_before_dialling(core, context, status::SERVICE_UNAVAILABLE, q850, reason);
         }
-        match planned.as_mut().ok().and_then(|plan| core.check_loop(context, plan)) {
+        match planned.as_mut().ok().and_then(|plan| core.check_loop_and_demote_vendors(context, plan)) {
             Some(LoopVerdict::Hold) => return hold(core, context, since),
             Some(LoopVerdict::Reject) => {
                 return ClearingState::reject_before_dialling(
@@ -240,7 +240,7 @@ impl CallingState {
                 if self
                     .caller_probe
                     .as_mut()
-                    .is_some_and(|caller_probe| caller_probe.has_caller_gone(core, context, code))
+                    .is_some_and(|caller_probe| caller_probe.on_response_check_caller_gone(core, context, code))
                     && !withdraw_caller(core, context, None)
                 {
                     return self.end_call(core, context, &EndCause::cancelled(), None);
@@ -313,8 +313,8 @@ impl CallingState {
         self.dialler.abandon_attempts(core, context, cancel_reason);
         let mut attempts = self.dialler.current_attempts();
         let first = attempts.next();
-        attempts.for_each(|attempt| core.fail_attempt(context, attempt, ending));
-        ClearingState::after_unanswered_end(core, context, first, ending)
+        attempts.for_each(|attempt| core.close_and_count_failed_attempt(context, attempt, ending));
+        ClearingState::reject_invite_and_end_call(core, context, first, ending)
     }
 }
 

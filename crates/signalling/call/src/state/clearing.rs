@@ -60,11 +60,11 @@ impl ClearingState {
         q850: u16,
         reason: &str,
     ) -> State {
-        Self::after_unanswered_end(core, context, None, &EndCause::new(code, q850, EndedBy::Switch, reason))
+        Self::reject_invite_and_end_call(core, context, None, &EndCause::new(code, q850, EndedBy::Switch, reason))
     }
 
     /// Ends the call before the answer, responding to the caller with the status of `ending`.
-    pub(super) fn after_unanswered_end(
+    pub(super) fn reject_invite_and_end_call(
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
         attempt: Option<&CallAttempt>,
@@ -144,10 +144,10 @@ impl ClearingState {
         }
         for side in [MediaSide::A, MediaSide::B] {
             if let Some(leg) = core.leg_pairs.first().map(|path| path.leg(side).clone()) {
-                core.count_ended_leg(&call.end_time_of_leg(side, context), &leg, side, call);
+                core.count_ended_leg(&call.context_at_leg_end(side, context), &leg, side, call);
             }
         }
-        call.record_queue_wait(core, context);
+        call.charge_wait_for_transfer(core, context);
         let [other, last] = last_rows(core, context, call, from, ending);
         core.effects.extend(other.map(|row| Effect::Record(CdrOperation::Close(row))));
         Self::start_clearing(core, context, last.map(|row| (row, parties)), bye_waits)
@@ -155,7 +155,7 @@ impl ClearingState {
 
     /// Stores the end time of an answered call early, before it is certain that this node may close its CDR. Used when
     /// a party's BYE is about to be answered, and when Tandem ends the call itself.
-    pub(crate) fn note_end(
+    pub(crate) fn store_provisional_cdr_end(
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
         call: &ConnectedCall,
@@ -177,13 +177,13 @@ impl ClearingState {
         core.reject_open_requests(context);
         crate::siprec::end_sessions(core, context);
         release_channels(core, rejection);
-        let freeing = core.resources.free_media(&mut core.effects);
+        let freeing = core.resources.release_relay_ports(&mut core.effects);
         core.free_invite_and_sdp();
         let now = context.now.mono;
         let figures_until = now + context.settings.max_figures;
         let mut state = Box::new(Self { row, figures_until, ended_at: now, bye_waits });
         if !freeing {
-            state.write_row(core);
+            state.write_final_cdr_row(core);
         }
         state.finish_if_idle(core, context)
     }
@@ -196,8 +196,8 @@ impl ClearingState {
     pub(super) fn poll_timeout(&self, core: &CommonState) -> Option<Instant> {
         let figures = self.row.is_some().then_some(self.figures_until);
         // An unfinished transaction has its own timer.
-        let linger =
-            (!core.transactions.has_unfinished() && !core.resources.is_waiting()).then_some(self.linger_until(core));
+        let linger = (!core.transactions.has_unfinished() && !core.resources.has_pending_requests())
+            .then_some(self.linger_until(core));
         figures.into_iter().chain(linger).chain([self.ended_at + CLEARING_TIMEOUT]).min()
     }
 
@@ -212,7 +212,7 @@ impl ClearingState {
                 if let Some((row, parties)) = &mut self.row {
                     parties.add_final_statistics(core, row, *stats);
                 }
-                self.write_row(core);
+                self.write_final_cdr_row(core);
             }
             StateMachineEvent::Acknowledged { side: MediaSide::A, late, .. } => {
                 if let Some(client) = late {
@@ -226,16 +226,16 @@ impl ClearingState {
                 core.respond_with_status(context, server, code);
             }
             StateMachineEvent::Response { about, message } => {
-                core.acknowledge_crossed_reinvite(context, about.client, &message)
+                core.ack_or_cancel_crossed_reinvite(context, about.client, &message)
             }
             // A request made before the end was granted late, so release the result at once.
             StateMachineEvent::Admitted(_) | StateMachineEvent::EgressAcquired { .. } => {
                 core.resources.release_channels(&mut core.effects)
             }
             StateMachineEvent::Anchored(_) => {
-                core.resources.free_media(&mut core.effects);
+                core.resources.release_relay_ports(&mut core.effects);
             }
-            StateMachineEvent::Timer if context.now.mono >= self.figures_until => self.write_row(core),
+            StateMachineEvent::Timer if context.now.mono >= self.figures_until => self.write_final_cdr_row(core),
             StateMachineEvent::Timer
             | StateMachineEvent::Lost { .. }
             | StateMachineEvent::Acknowledged { .. }
@@ -257,11 +257,11 @@ impl ClearingState {
     }
 
     /// Whether the final CDR row still waits for the media statistics.
-    pub(crate) const fn has_final_row(&self) -> bool {
+    pub(crate) const fn has_unwritten_final_cdr_row(&self) -> bool {
         self.row.is_some()
     }
 
-    fn write_row(&mut self, core: &mut CommonState) {
+    fn write_final_cdr_row(&mut self, core: &mut CommonState) {
         if let Some((row, _)) = self.row.take() {
             write_final_row(core, row);
         }
@@ -279,8 +279,8 @@ impl ClearingState {
 
     /// Whether media statistics, a response or an ACK are still outstanding.
     pub(crate) fn has_outstanding_work(&self, core: &CommonState) -> bool {
-        let owes_bye = self.bye_waits.is_some() || !core.takeover.checked_byes().is_empty();
-        self.row.is_some() || owes_bye || core.transactions.has_unfinished() || core.resources.is_waiting()
+        let owes_bye = self.bye_waits.is_some() || !core.takeover.byes_awaiting_dialog_check().is_empty();
+        self.row.is_some() || owes_bye || core.transactions.has_unfinished() || core.resources.has_pending_requests()
     }
 
     /// Moves the call to the `Over` state if it is not waiting for anything more.
@@ -293,18 +293,19 @@ impl ClearingState {
         if (waits || lingers) && context.now.mono < self.ended_at + CLEARING_TIMEOUT {
             return State::Clearing(self);
         }
-        debug_assert!(core.resources.is_balanced(), "a call that is over holds nothing");
+        debug_assert!(core.resources.is_all_released(), "a call that is over holds nothing");
         core.effects.push_back(Effect::Ended);
         State::Over
     }
 }
 
 /// Releases the call's channels. A caller at its limit may redial as soon as it learns of the end, so they are released
-/// before the queued effect at index `rejection`, or the ingress channel before the response to a BYE. An egress channel
-/// stays counted until its CANCEL or BYE is sent, and so does every channel if a node without a lease may hold that back.
+/// before the queued effect at index `rejection`, or the ingress channel before the response to a BYE. An egress
+/// channel stays counted until its CANCEL or BYE is sent, and so does every channel if a node without a lease may hold
+/// that back.
 fn release_channels(core: &mut CommonState, rejection: Option<usize>) {
     if rejection.is_none() && core.end.is_ended_by_party {
-        core.resources.release_ingress_first(&mut core.effects);
+        core.resources.release_ingress_before_other_effects(&mut core.effects);
     }
     let queued = core.effects.len();
     core.resources.release_channels(&mut core.effects);
@@ -333,7 +334,7 @@ fn last_rows(
         let ending = EndCause { by, ..ending.clone() };
         Some(Box::new(charging::build_cdr_row(
             core,
-            &call.end_time_of_leg(side, context),
+            &call.context_at_leg_end(side, context),
             caller,
             callee,
             &ending,
@@ -357,7 +358,7 @@ fn end_unanswered_call(
     let callee = attempt
         .map(CdrCalleeFields::from_attempt)
         .unwrap_or_default()
-        .name_unanswered_destination(core, context, attempt, ending);
+        .with_unrated_destination_names(core, context, attempt, ending);
     if let Some(attempt) = attempt {
         core.count_failed_attempt(context, attempt, ending);
     }

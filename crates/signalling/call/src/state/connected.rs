@@ -33,7 +33,7 @@ impl ConnectedCall {
     }
 
     pub(super) fn poll_timeout(&self, core: &CommonState) -> Option<Instant> {
-        let lost = self.is_lost(core).then_some(Instant::ORIGIN);
+        let lost = self.has_lost_party(core).then_some(Instant::ORIGIN);
         let reinvite = core.change.reinvite.as_ref().and_then(|reinvite| reinvite.at);
         let owed = [lost, reinvite, transferor::poll_timeout(core)].into_iter().flatten();
         session_timers::poll_timeout(core).into_iter().chain(owed).chain([self.until]).min()
@@ -41,7 +41,7 @@ impl ConnectedCall {
 
     /// Whether the call has lost a party and must end: the party hung up because of a transfer, which was then rolled
     /// back when the call was restored from its checkpoint.
-    pub(crate) fn is_lost(&self, core: &CommonState) -> bool {
+    pub(crate) fn has_lost_party(&self, core: &CommonState) -> bool {
         self.departed_party.is_none()
             && core.leg_pairs.first().is_some_and(|path| path.legs.iter().any(|leg| leg.has_hung_up))
     }
@@ -54,8 +54,10 @@ impl ConnectedCall {
     ) -> State {
         let state = match event {
             StateMachineEvent::Request(request) => self.on_request(core, context, &request),
-            StateMachineEvent::Response { about, message } => self.on_result(core, context, about, Some(&message)),
-            StateMachineEvent::Lost { about, .. } => self.on_result(core, context, about, None),
+            StateMachineEvent::Response { about, message } => {
+                self.on_response_or_timeout(core, context, about, Some(&message))
+            }
+            StateMachineEvent::Lost { about, .. } => self.on_response_or_timeout(core, context, about, None),
             StateMachineEvent::Acknowledged { side, late, message } => {
                 if let Some(client) = late {
                     forward::forward_late_answer(core, context, side, client, &message);
@@ -74,17 +76,17 @@ impl ConnectedCall {
             }
             StateMachineEvent::MediaSilent { .. } if self.has_just_begun(context) => State::Connected(self),
             // A party with silence suppression sends nothing while it listens to the switch.
-            StateMachineEvent::MediaSilent { since } if let Some(side) = core.media.listening_party() => {
+            StateMachineEvent::MediaSilent { since } if let Some(side) = core.media.side_facing_local_party() => {
                 core.media.note_listener_present(since);
                 caller_probe::probe_dialog(core, context, side, 0);
                 State::Connected(self)
             }
             StateMachineEvent::MediaSilent { since } => {
-                self.ended_at(since).end_call(core, context, q850::RECOVERY_ON_TIMER_EXPIRY, "no media")
+                self.with_backdated_end(since).end_call(core, context, q850::RECOVERY_ON_TIMER_EXPIRY, "no media")
             }
-            StateMachineEvent::Hangup { reason } => self.end_for_limit(core, context, reason),
+            StateMachineEvent::Hangup { reason } => self.end_call_with_reason_text(core, context, reason),
             StateMachineEvent::ForkAnswered { attempt } => {
-                self.record_fork(core, context, attempt);
+                self.record_unused_fork_answer(core, context, attempt);
                 State::Connected(self)
             }
             StateMachineEvent::Timer => self.on_timer(core, context),
@@ -100,7 +102,7 @@ impl ConnectedCall {
     }
 
     /// Handles the response to a request of ours, or the lack of one, which counts as a 408 (RFC 3261 §8.1.3.1).
-    fn on_result(
+    fn on_response_or_timeout(
         mut self: Box<Self>,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -140,7 +142,7 @@ impl ConnectedCall {
             }
             (RequestPurpose::Notify, _) => transferor::end_leg_unless_notifying(core, context),
             (RequestPurpose::AfterTakeover(_) | RequestPurpose::MediaRestart, Some(response)) => {
-                core.acknowledge_crossed_reinvite(context, about.client, response)
+                core.ack_or_cancel_crossed_reinvite(context, about.client, response)
             }
             (RequestPurpose::StillWaits, _)
                 if let Some(side) = self.audio_watch().and_then(|it| it.probed_side(about.client)) =>
@@ -165,7 +167,12 @@ impl ConnectedCall {
                         | status::CALL_DOES_NOT_EXIST
                         | 502..=504
                 ) {
-                    return self.ended_at(since).end_call(core, context, q850::RECOVERY_ON_TIMER_EXPIRY, "no media");
+                    return self.with_backdated_end(since).end_call(
+                        core,
+                        context,
+                        q850::RECOVERY_ON_TIMER_EXPIRY,
+                        "no media",
+                    );
                 }
                 core.media.note_listener_present(context.now);
             }
@@ -225,14 +232,14 @@ impl ConnectedCall {
             self.departed_party.get_or_insert((side, context.now));
             return State::Connected(self);
         }
-        let is_estimate =
-            (core.is_linked(side) && self.misses_linked_party(context)) || self.may_have_moved(core, context.now.mono);
+        let is_estimate = (core.is_linked_to_other_call(side) && self.is_linked_call_awaiting_party(context))
+            || self.may_have_run_on_another_node(core, context.now.mono);
         let reason = if is_estimate { CDR_REASON_ENDED_WHILE_DOWN } else { "bye" };
         // `release` determines `ended_by` for each row.
         let ending =
             EndCause::new(status::OK, message.q850().unwrap_or(q850::NORMAL_CLEARING), EndedBy::Switch, reason);
         // Record the end before the 200, so that charging stops even if this node fails.
-        ClearingState::note_end(core, context, &self, Some(side), &ending);
+        ClearingState::store_provisional_cdr_end(core, context, &self, Some(side), &ending);
         core.respond_with_status(context, server, status::OK);
         ClearingState::release_answered_call(
             core,
@@ -271,13 +278,13 @@ impl ConnectedCall {
             pending.former_media.iter().for_each(|former| core.media.revert_settings(pending.side, former));
             core.change.replacement = None;
             core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
-            return self.end_cause_unless_party_left(core, context);
+            return self.end_call_if_party_left(core, context);
         }
         State::Connected(self)
     }
 
     /// Handles a failed attempt to replace a party: ends the call if that party has already hung up.
-    pub(super) fn end_cause_unless_party_left(
+    pub(super) fn end_call_if_party_left(
         self: Box<Self>,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -292,7 +299,7 @@ impl ConnectedCall {
     }
 
     fn on_timer(self: Box<Self>, core: &mut CommonState, context: &NodeContextWithTime<'_>) -> State {
-        if self.is_lost(core) {
+        if self.has_lost_party(core) {
             return self.end_call(core, context, q850::TEMPORARY_FAILURE, "transfer lost");
         }
         if context.now.mono >= self.until {
@@ -316,13 +323,13 @@ impl ConnectedCall {
     ) -> State {
         let ending = EndCause::new(status::OK, q850, EndedBy::Switch, reason);
         // A node without a lease holds back the BYEs and all later effects, and may drop the call without them.
-        ClearingState::note_end(core, context, &self, None, &ending);
+        ClearingState::store_provisional_cdr_end(core, context, &self, None, &ending);
         self.release_call(core, context, &ending, ByeReason::from_q850_cause(q850))
     }
 
     /// Ends the call on the switch's initiative, for example at an operator's request. The BYEs carry `reason` as text,
     /// because neither party caused the end.
-    fn end_for_limit(
+    fn end_call_with_reason_text(
         self: Box<Self>,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -331,7 +338,7 @@ impl ConnectedCall {
         let ending = EndCause::new(status::OK, q850::NORMAL_CLEARING, EndedBy::Switch, reason);
         let why = ByeReason::Ours(format!("Q.850;cause=16;text=\"{reason}\"").into());
         if !core.end.has_run_dry {
-            ClearingState::note_end(core, context, &self, None, &ending);
+            ClearingState::store_provisional_cdr_end(core, context, &self, None, &ending);
         }
         self.release_call(core, context, &ending, why)
     }

@@ -100,9 +100,9 @@ fn replace_leg(
     let credentials = core.credentials_for(core.leg_pairs[0].leg(side));
     // The leg's last messages depend on its trunk, which is no longer found by its channel.
     let joined_party = core.party_on_side(side).map(Box::new);
-    core.forget_leg(context, side);
+    core.release_departed_leg(context, side);
     let old = std::mem::replace(core.leg_pairs[0].leg_mut(side), leg);
-    core.count_ended_leg(&call.end_time_of_leg(side, context), &old, side, call);
+    core.count_ended_leg(&call.context_at_leg_end(side, context), &old, side, call);
     if subscription.is_some() && !old.has_hung_up {
         core.change.transferor = Some(Box::new(Transferor { side, leg: Leg { joined_party, ..old }, credentials }));
     }

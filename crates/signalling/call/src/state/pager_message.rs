@@ -158,7 +158,7 @@ impl PagerMessage {
         match (event, self.stage) {
             (StateMachineEvent::Hangup { .. }, _) => return Err((status::SERVICE_UNAVAILABLE, "")),
             (StateMachineEvent::Replied(_, reply), TextMessageStage::Charging | TextMessageStage::Storing) => {
-                return self.on_committed(
+                return self.on_charge_or_store_result(
                     core,
                     context,
                     if let ExternalQueryReply::Messaging(outcome) = *reply { outcome } else { None },
@@ -168,7 +168,7 @@ impl PagerMessage {
                 return Ok(());
             }
             (_, TextMessageStage::Charging | TextMessageStage::Storing) => {
-                return self.on_committed(core, context, None);
+                return self.on_charge_or_store_result(core, context, None);
             }
             (StateMachineEvent::EgressAcquired { result: Ok(hops), .. }, _) => self.attempt.hops = hops,
             (StateMachineEvent::EgressAcquired { result: Err(ChannelRefusal::Credit), .. }, _) => {
@@ -190,7 +190,7 @@ impl PagerMessage {
             },
             _ => {}
         }
-        let waits = core.resources.is_waiting()
+        let waits = core.resources.has_pending_requests()
             || core.transactions.clients.iter().any(|client| client.awaits_final_response());
         if waits && context.now.mono < self.until { Ok(()) } else { self.try_next_attempt(core, context) }
     }
@@ -221,7 +221,7 @@ impl PagerMessage {
             return Ok(());
         }
         core.resources.cancel_egress_request(self.attempt.number);
-        core.resources.release_egress(&mut core.effects, self.attempt.number);
+        core.resources.release_egress_channel(&mut core.effects, self.attempt.number);
         let Some(mut next) = core.begin_attempt(context) else { return self.store_for_later(core, context) };
         next.flags.is_emergency = self.attempt.flags.is_emergency;
         self.attempt = next;
@@ -311,7 +311,7 @@ impl PagerMessage {
         Ok(())
     }
 
-    fn on_committed(
+    fn on_charge_or_store_result(
         &mut self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -350,7 +350,7 @@ impl PagerMessage {
         if callee.trunk().is_some() {
             write_invite::write_identity(&mut builder, &to, &CopiedInviteDetails::default());
         }
-        TopologyHiding::of_setup(context, &self.sender, &self.message, &to.host, &callee)
+        TopologyHiding::for_initial_invite(context, &self.sender, &self.message, &to.host, &callee)
             .copy_headers(&mut builder, &self.message);
         CommonState::add_product_header(context, &mut builder, Name::UserAgent);
         let bytes = builder.finish_with(self.content_type(), &self.message.body());

@@ -52,7 +52,7 @@ enum PendingTransferTarget {
 
 impl PendingTransferTarget {
     /// Begins the new leg of the call's transfer.
-    fn call_target(
+    fn start_new_leg(
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
         call: &ConnectedCall,
@@ -134,7 +134,7 @@ impl TransferringState {
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
     ) -> State {
-        match PendingTransferTarget::call_target(core, context, &call) {
+        match PendingTransferTarget::start_new_leg(core, context, &call) {
             Ok(target) => {
                 let seconds = core.running_action().map(|(_, it)| it.ring_seconds).filter(|seconds| *seconds > 0);
                 let until = seconds.map(|seconds| context.now.mono + Duration::from_secs(seconds.into()));
@@ -188,7 +188,7 @@ impl TransferringState {
             (PendingTransferTarget::Linked(link), StateMachineEvent::Response { about, message })
                 if about.client == link.client =>
             {
-                self.on_link_response(core, context, message)
+                self.on_linked_call_response(core, context, message)
             }
             (PendingTransferTarget::Linked(link), StateMachineEvent::Lost { about, .. })
                 if about.client == link.client =>
@@ -217,7 +217,7 @@ impl TransferringState {
     }
 
     /// Handles the response of the call that an attended transfer joins.
-    fn on_link_response(
+    fn on_linked_call_response(
         mut self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -259,7 +259,8 @@ impl TransferringState {
             dialling.abandon_attempts(core, context, None);
         }
         // The next attempt may need the channel before the cancelled INVITE has ended.
-        self.dialled_attempts().for_each(|attempt| core.resources.release_egress(&mut core.effects, attempt.number));
+        self.dialled_attempts()
+            .for_each(|attempt| core.resources.release_egress_channel(&mut core.effects, attempt.number));
         core.drop_early_dialogs(context);
     }
 
@@ -299,7 +300,7 @@ impl TransferringState {
                 && state
                     .dialled_attempts()
                     .flat_map(|attempt| &attempt.media)
-                    .any(|media| !media.has_offered(side.other(), core.media.codec_of(side)))
+                    .any(|media| !media.last_sent_sdp_has_codec(side.other(), core.media.codec_of(side)))
             {
                 return State::Connected(state.suspend_dialling(core, context));
             }
@@ -364,8 +365,8 @@ impl TransferringState {
             }
             (DialProgress::Failed(failed), _) => {
                 core.drop_early_dialogs(context);
-                core.resources.release_egress(&mut core.effects, failed.attempt.number);
-                core.fail_attempt(context, &failed.attempt, &failed.ending);
+                core.resources.release_egress_channel(&mut core.effects, failed.attempt.number);
+                core.close_and_count_failed_attempt(context, &failed.attempt, &failed.ending);
                 if matches!(failed.failure.code(), status::NOT_ACCEPTABLE_HERE | status::NOT_ACCEPTABLE_ANYWHERE)
                     && codecs::retry_with_more_codecs(
                         core,
@@ -400,7 +401,7 @@ fn accept_refer(
     let target = if core.blocks_transfer() || core.takeover.is_leg_unmoved.contains(&true) {
         None
     } else {
-        Some(PendingTransferTarget::call_target(core, context, call).inspect_err(|_| core.change.transfer = None)?)
+        Some(PendingTransferTarget::start_new_leg(core, context, call).inspect_err(|_| core.change.transfer = None)?)
     };
     refer::accept_refer(core, context, server, side, &asked);
     progress::report_status(core, context, status::TRYING);
@@ -466,7 +467,7 @@ fn fail_transfer(
         }
         progress::restore_relay(core, context, *transfer);
     }
-    call.end_cause_unless_party_left(core, context)
+    call.end_call_if_party_left(core, context)
 }
 
 /// Applies the SDP answer of the new party to the media that was offered to it, joins its leg and re-invites the
@@ -482,7 +483,8 @@ fn connect_new_party(
     let side = party.side;
     let stays = party.side.other();
     let invite = party.invite.unwrap_or_default();
-    let replaces_local_party = core.leg_pairs[0].leg(side).is_local() && core.change.reinvite.is_none();
+    let replaces_local_party =
+        core.leg_pairs[0].leg(side).is_internal_media_endpoint() && core.change.reinvite.is_none();
     let sent_sdp = if replaces_local_party { core.media.last_sent_sdp(stays) } else { None };
     let former_codec = sent_sdp.as_ref().and_then(|_| core.media.codec_of(stays));
     core.leg_pairs.truncate(1);

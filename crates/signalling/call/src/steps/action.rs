@@ -38,7 +38,7 @@ pub(super) fn queue_stream_transfer(core: &mut CommonState, side: MediaSide, to:
     let kind = ActionKind::Transfer.into();
     let is_for_caller = Some(side == MediaSide::B);
     // Its session is over, so the stream must start again if the transfer fails.
-    core.media.set_stream(&mut core.effects, None);
+    core.media.set_audio_stream_leg(&mut core.effects, None);
     queue_action(core, CallAction { kind, is_for_caller, argument: to.to_string(), ..CallAction::default() })
 }
 
@@ -108,9 +108,9 @@ pub(super) fn advance_past_outcome(
 }
 
 fn end_action(core: &mut CommonState, result: Result<(), (u16, &str)>) {
-    core.end_action(result);
+    core.set_api_action_result(result);
     core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
-    core.report_actions();
+    core.report_api_action_results();
 }
 
 /// Gives `side` back to its party or program.
@@ -126,7 +126,7 @@ pub(super) fn start_next_action(
     call: &ConnectedCall,
 ) -> Option<StateMachineEvent> {
     core.actions.as_ref()?;
-    core.report_actions();
+    core.report_api_action_results();
     if core.running_action().is_some() {
         return await_admission(core, context);
     }
@@ -135,7 +135,7 @@ pub(super) fn start_next_action(
         return Some(StateMachineEvent::Hangup { reason: "party is not a person" });
     }
     let can_start = has_ready_party(core) && core.change.transfer.is_none();
-    let is_idle = core.is_placed_by_api() && !core.media.has_speaking_member() && !core.has_emergency_service();
+    let is_idle = core.is_placed_by_api() && !core.media.has_speaking_member() && !core.has_emergency_exemption();
     let actions = core.actions.as_mut()?;
     if can_start && let Some(action) = actions.pending_action().cloned() {
         actions.until = None;
@@ -166,7 +166,8 @@ pub(crate) fn overrides_dialling(core: &mut CommonState) -> bool {
 
 /// A placed call that has reached a menu or a queue waits for a person.
 fn has_ready_party(core: &CommonState) -> bool {
-    core.leg_pairs[0].legs.iter().any(|leg| !leg.is_local()) && core.media.open_offer().is_none()
+    core.leg_pairs[0].legs.iter().any(|leg| !leg.is_internal_media_endpoint())
+        && core.media.side_with_open_offer().is_none()
 }
 
 /// Fails with the reason for the action's result.
@@ -176,7 +177,7 @@ fn start_action(
     call: &ConnectedCall,
     action: &CallAction,
 ) -> Result<(), &'static str> {
-    if (core.is_emergency() || core.has_emergency_service()) && !core.is_placed_by_api() {
+    if (core.is_emergency() || core.has_emergency_exemption()) && !core.is_placed_by_api() {
         return Err("emergency call");
     }
     let side = acting_side(core, call, action);
@@ -210,7 +211,7 @@ fn start_action(
 /// The side opposite the party that an action is for. An account acts only in place of its own party, which pays for a
 /// transfer, but it may also play to that party.
 fn acting_side(core: &CommonState, call: &ConnectedCall, action: &CallAction) -> Result<MediaSide, &'static str> {
-    let local = SIDES.into_iter().find(|side| core.leg_pairs[0].leg(*side).is_local());
+    let local = SIDES.into_iter().find(|side| core.leg_pairs[0].leg(*side).is_internal_media_endpoint());
     let is_own = SIDES.map(|side| action.account.as_deref() == Some(&*call.account_on_side(core, side)));
     let own = (is_own[0] != is_own[1]).then(|| SIDES[usize::from(is_own[1])]);
     let named = action.is_for_caller.map(|is_for_caller| SIDES[usize::from(is_for_caller)]);
@@ -226,7 +227,7 @@ fn acting_side(core: &CommonState, call: &ConnectedCall, action: &CallAction) ->
 
 /// Lets the switch play and take digits in place of `side`.
 fn take_floor(core: &mut CommonState, context: &NodeContextWithTime<'_>, side: MediaSide) -> Result<(), &'static str> {
-    if core.leg_pairs[0].leg(side).is_local() {
+    if core.leg_pairs[0].leg(side).is_internal_media_endpoint() {
         let is_free =
             matches!(super::current_step(core, context, side), Some(IvrStep::Stream(_))) || core.is_placed_by_api();
         return if is_free { Ok(()) } else { Err("party is using a service") };
@@ -253,7 +254,7 @@ fn check_transfer(
         return Err("too many transfers");
     }
     let Some(program) = core.program(side) else {
-        if core.leg_pairs[0].leg(side).is_local() && !core.is_placed_by_api() {
+        if core.leg_pairs[0].leg(side).is_internal_media_endpoint() && !core.is_placed_by_api() {
             return Err("party is using a service");
         }
         return dialled_target(&action.argument)

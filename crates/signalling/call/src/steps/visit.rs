@@ -237,7 +237,9 @@ pub(super) fn send_due_report(core: &mut CommonState, context: &NodeContextWithT
             send_to_overflow(core, context, side, queue, CDR_REASON_QUEUE_TIMEOUT);
             return true;
         }
-        (_, Some(room)) if report.is_mixed => core.media.set_room(&mut core.effects, side, &room.name, report.is_muted),
+        (_, Some(room)) if report.is_mixed => {
+            core.media.join_conference_room(&mut core.effects, side, &room.name, report.is_muted)
+        }
         _ => {}
     }
     let caller = caller_id(core, context, side, leg).unwrap_or_default();

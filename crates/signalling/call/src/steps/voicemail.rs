@@ -34,7 +34,7 @@ pub(super) fn enter_mailbox(core: &mut CommonState, attempt: &CallAttempt) {
     let is_owner = attempt.requester.is_none()
         && *attempt.plan.called == *Trunk::VOICEMAIL_NUMBER
         && caller.source.user_name().as_deref() == Some(user);
-    let is_withheld = attempt.paying_caller().unwrap_or(caller).requests_privacy;
+    let is_withheld = attempt.forwarding_or_transferring_caller().unwrap_or(caller).requests_privacy;
     let shown = attempt.caller_out.chars().filter(|sign| !is_withheld && !sign.is_control());
     let at = Position {
         user: user.to_owned(),
@@ -183,7 +183,7 @@ impl Position {
     }
 
     /// Speaks `words` before the phase `then`.
-    fn speak_before_phase(&mut self, words: &str, then: Phase) -> Phase {
+    fn set_notice_before_phase(&mut self, words: &str, then: Phase) -> Phase {
         words.clone_into(&mut self.notice);
         then
     }
@@ -220,12 +220,12 @@ impl Position {
                 self.received_ms = 0;
                 Phase::Finding
             }
-            (Phase::Menu, '3') => self.speak_before_phase("record-greeting", Phase::Recording),
+            (Phase::Menu, '3') => self.set_notice_before_phase("record-greeting", Phase::Recording),
             (Phase::Playing | Phase::Options, '4') => Phase::Playing,
             (Phase::Playing | Phase::Options, '5') => {
                 let digits: String =
                     self.caller.chars().filter(char::is_ascii_digit).flat_map(|it| [it, ' ']).collect();
-                self.speak_before_phase(if digits.is_empty() { "no-number" } else { &digits }, Phase::Options)
+                self.set_notice_before_phase(if digits.is_empty() { "no-number" } else { &digits }, Phase::Options)
             }
             (Phase::Playing | Phase::Options, '7') => Phase::Deleting,
             (Phase::Playing | Phase::Options, '9' | '#') => Phase::Finding,
@@ -245,7 +245,7 @@ impl Position {
                 self.new_messages = new_messages;
                 self.id = greeting.unwrap_or_default();
                 match (self.is_owner, is_full) {
-                    (true, true) => self.speak_before_phase("mailbox-full", Phase::Menu),
+                    (true, true) => self.set_notice_before_phase("mailbox-full", Phase::Menu),
                     (true, false) => Phase::Menu,
                     (false, true) => Phase::Full,
                     (false, false) => Phase::Greeting,
@@ -265,7 +265,7 @@ impl Position {
             }
             (Phase::Recording, VoicemailReply::Done) => Phase::Saving,
             (Phase::Recording, VoicemailReply::Nothing) => Phase::Full,
-            (Phase::Saving, VoicemailReply::Done) => self.speak_before_phase("saved", home),
+            (Phase::Saving, VoicemailReply::Done) => self.set_notice_before_phase("saved", home),
             (Phase::Saving, _) => home,
             (Phase::Verifying, VoicemailReply::Done) => {
                 self.is_owner = true;
@@ -274,13 +274,13 @@ impl Position {
             }
             (Phase::Verifying, VoicemailReply::Nothing) => {
                 let then = self.phase_after_error(Phase::Pin);
-                self.speak_before_phase("wrong-pin", then)
+                self.set_notice_before_phase("wrong-pin", then)
             }
-            (_, VoicemailReply::Locked) => self.speak_before_phase("mailbox-locked", Phase::Goodbye),
-            (Phase::Finding, VoicemailReply::Nothing) => self.speak_before_phase("no-more", Phase::Opening),
-            (Phase::Deleting, VoicemailReply::Done) => self.speak_before_phase("deleted", Phase::Finding),
-            (Phase::Playing | Phase::Deleting, _) => self.speak_before_phase("unavailable", Phase::Options),
-            _ => self.speak_before_phase("unavailable", Phase::Goodbye),
+            (_, VoicemailReply::Locked) => self.set_notice_before_phase("mailbox-locked", Phase::Goodbye),
+            (Phase::Finding, VoicemailReply::Nothing) => self.set_notice_before_phase("no-more", Phase::Opening),
+            (Phase::Deleting, VoicemailReply::Done) => self.set_notice_before_phase("deleted", Phase::Finding),
+            (Phase::Playing | Phase::Deleting, _) => self.set_notice_before_phase("unavailable", Phase::Options),
+            _ => self.set_notice_before_phase("unavailable", Phase::Goodbye),
         }
     }
 }

@@ -42,6 +42,13 @@ const MAX_BILLED_TAKEOVER_BYE_DELAY: Duration = Duration::from_secs(2);
 /// The body of the OPTIONS that asks a linked call to restart its media. Earlier releases ignore it.
 const RESTART_MEDIA_BODY: &[u8] = b"restart media\n";
 
+/// A side that has moved, and when it last talked with joined parties while the other side was missing.
+#[derive(Clone, Copy, Debug)]
+struct JoinedAudio {
+    side: MediaSide,
+    at: Now,
+}
+
 /// The progress of moving both legs to this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TakeoverProgress {
@@ -49,8 +56,7 @@ pub(crate) struct TakeoverProgress {
     ports_until: Option<Instant>,
     /// When the call was last known to be up.
     last_known_up: Now,
-    /// A side that has moved, and when it last talked with joined parties while the other side was missing.
-    last_joined_audio: Option<(MediaSide, Now)>,
+    last_joined_audio: Option<JoinedAudio>,
     /// The parties have already moved, and only their media is being restarted.
     is_restart: bool,
     /// When to check whether a linked call must be told that its party is missing.
@@ -75,8 +81,8 @@ impl TakeoverProgress {
         last_known_up: Now,
     ) -> Option<Box<Self>> {
         // The rows on the previous node may never be closed.
-        call.open_rows(core, context);
-        call.write_rows(
+        call.open_cdr_rows(core, context);
+        call.write_cdr_rows(
             core,
             &NodeContextWithTime { now: last_known_up, ..*context },
             CDR_REASON_ENDED_WHILE_DOWN,
@@ -86,7 +92,7 @@ impl TakeoverProgress {
         let answers = interrupted.as_ref().map(|interrupted| interrupted.answers.clone()).unwrap_or_default();
         let owed_ack = interrupted.as_ref().and_then(|interrupted| interrupted.owed_ack);
         let postponed = interrupted.as_ref().and_then(|interrupted| interrupted.postponed_since);
-        let mut legs = SIDES.map(|side| TakeoverReinvite::new(side, context.now.mono).postponed_since(postponed));
+        let mut legs = SIDES.map(|side| TakeoverReinvite::new(side, context.now.mono).with_postponed_start(postponed));
         // A party may have accepted our re-INVITE, and would hang up without an ACK.
         for exchange in interrupted.iter().flat_map(|interrupted| &interrupted.exchanges) {
             legs[exchange.side().index()].owed_ack = exchange.owed_ack(core);
@@ -101,7 +107,8 @@ impl TakeoverProgress {
         let give_back = core.takeover.is_tentative.then(|| GiveBack::new(core));
         let is_late = owed_ack.is_some_and(|ack| ack.awaits_answer);
         let sequence_gap = core.takeover_cseq_gap();
-        // A node that redialled the call may have skipped versions in `Self::for_caller_reinvite` after this checkpoint.
+        // A node that redialled the call may have skipped versions in `Self::for_caller_reinvite` after this
+        // checkpoint.
         let spare_versions = if core.takeover.count > 1 { core.total_takeover_cseq_gap() } else { sequence_gap };
         let mut ports = core.media.take_over(is_late, spare_versions);
         for (port, side) in ports.iter_mut().flat_map(|sides| sides.iter_mut().zip(SIDES)) {
@@ -115,7 +122,7 @@ impl TakeoverProgress {
         transferor::end_now(core, context);
         // The takeover re-INVITE makes a pending transfer re-INVITE redundant.
         core.change.reinvite = None;
-        if call.is_lost(core) {
+        if call.has_lost_party(core) {
             return None;
         }
         if let Some(ack) = owed_ack {
@@ -134,7 +141,7 @@ impl TakeoverProgress {
             moving.ports_until = Some(context.now.mono + context.settings.max_wait);
             moving.report_at = SIDES
                 .into_iter()
-                .any(|side| core.is_linked(side))
+                .any(|side| core.is_linked_to_other_call(side))
                 .then(|| context.now.mono + linked_silence::SILENCE_REPORT_INTERVAL);
         }
         Some(Box::new(moving))
@@ -145,17 +152,17 @@ impl TakeoverProgress {
         let returning = SIDES.map(|side| {
             let is_behind_nat = core.leg(side).is_some_and(|leg| leg.is_behind_nat);
             core.registered_party(0, side).is_some_and(|party| !party.has_certificate_name())
-                || is_behind_nat && core.inbound_flow(side, context.locals).is_some()
+                || is_behind_nat && core.flow_over_any_inbound_tls(side, context.locals).is_some()
         });
         // Without the trunk's local address here, another one at least gives the call a chance.
         let locals = SIDES.map(|side| context.locals.filter_for_trunk(core.trunk_on_side(side).map(|trunk| &**trunk)));
         let locals = locals.each_ref().map(|own| if own.sip.is_empty() { context.locals } else { &**own });
         if let Some(path) = core.leg_pairs.first_mut() {
             let legs = path.legs.iter_mut().zip(returning).zip(locals);
-            legs.for_each(|((leg, returns), locals)| leg.take_over(locals, sequence_gap, returns));
+            legs.for_each(|((leg, returns), locals)| leg.adapt_after_takeover(locals, sequence_gap, returns));
         }
         if let Some(transferor) = &mut core.change.transferor {
-            transferor.leg.take_over(context.locals, sequence_gap, false);
+            transferor.leg.adapt_after_takeover(context.locals, sequence_gap, false);
         }
     }
 
@@ -182,7 +189,7 @@ impl TakeoverProgress {
         core.effects.push_back(Effect::Event(Count::MediaRestarted));
         let mut moving = Box::new(Self { last_known_up: context.now, is_restart: true, ..Self::default() });
         for side in SIDES.into_iter().filter(|side| Some(*side) != requester) {
-            if core.is_linked(side) {
+            if core.is_linked_to_other_call(side) {
                 let request =
                     OutgoingDialogRequest::new(context, "OPTIONS", RequestPurpose::FireAndForget, RESTART_MEDIA_BODY);
                 core.send_dialog_request(
@@ -209,11 +216,13 @@ impl TakeoverProgress {
         core: &CommonState,
         IncomingRequest { side, message, .. }: &IncomingRequest,
     ) -> bool {
-        core.is_linked(*side) && message.method() == Method::Options && message.body() == RESTART_MEDIA_BODY
+        core.is_linked_to_other_call(*side)
+            && message.method() == Method::Options
+            && message.body() == RESTART_MEDIA_BODY
     }
 
     /// The time to which a further failure would bill the call, if the parties have not confirmed it since.
-    pub(super) fn unconfirmed_since(&self) -> Option<Instant> {
+    pub(super) fn last_known_up_unless_restart(&self) -> Option<Instant> {
         (!self.is_restart).then_some(self.last_known_up.mono)
     }
 
@@ -223,16 +232,16 @@ impl TakeoverProgress {
     }
 
     /// Notes that both parties send audio to this node. They have moved, even if a response has been lost.
-    pub(crate) fn note_audio(&mut self, now: Now) {
+    pub(crate) fn note_two_way_audio(&mut self, now: Now) {
         self.last_known_up = now;
         if let Some(give_back) = &mut self.give_back {
-            give_back.note_audio(now.mono);
+            give_back.note_two_way_audio(now.mono);
         }
     }
 
     /// For legs A and B, whether a re-INVITE is due or unanswered.
     pub(crate) fn unmoved_legs(&self) -> [bool; 2] {
-        self.legs.each_ref().map(|leg| !leg.is_idle())
+        self.legs.each_ref().map(|leg| !leg.has_finished_moving())
     }
 
     /// Whether both legs have moved to this node.
@@ -242,7 +251,7 @@ impl TakeoverProgress {
 
     /// Lets the billed time run again, once the parties have moved.
     pub(crate) fn resume_billed_time(core: &mut CommonState, context: &NodeContextWithTime<'_>, call: &ConnectedCall) {
-        call.write_rows(core, context, "", CdrOperation::Revise);
+        call.write_cdr_rows(core, context, "", CdrOperation::Revise);
         if !core.effects.iter().any(|effect| matches!(effect, Effect::Checkpoint(CheckpointKind::SessionChanged))) {
             core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
@@ -277,7 +286,7 @@ impl TakeoverProgress {
                     self.resend_unacknowledged_answer(core, context);
                     self.on_timer(core, context, call)
                 }
-                None => self.on_no_ports(core, context, call, "no media port free"),
+                None => self.on_relay_ports_unavailable(core, context, call, "no media port free"),
             },
             StateMachineEvent::Response { about, message }
                 if let Some(side) = self.find_side_of_reinvite(about.client) =>
@@ -286,14 +295,14 @@ impl TakeoverProgress {
                 self.continue_after_leg_result(core, context, call, result.map_err(|why| (side, why)))
             }
             StateMachineEvent::Lost { about, loss } if let Some(side) = self.find_side_of_reinvite(about.client) => {
-                let result = self.legs[side.index()].on_lost(core, context, loss);
+                let result = self.legs[side.index()].on_no_response(core, context, loss);
                 self.continue_after_leg_result(core, context, call, result.map_err(|why| (side, why)))
             }
             StateMachineEvent::Acknowledged { side: MediaSide::A, message, .. }
                 if core.leg_pairs[0].legs[0].joined_party.is_none() =>
             {
                 // A linked call may have been answered before this node had its ports.
-                let is_linked = core.is_linked(MediaSide::A);
+                let is_linked = core.is_linked_to_other_call(MediaSide::A);
                 // A caller that gets its first 200 this late may have given up, and acknowledge it only to send BYE.
                 let is_late =
                     self.last_known_up.mono == Instant::ORIGIN && self.has_been_silent_for_long(context, &call);
@@ -305,7 +314,7 @@ impl TakeoverProgress {
                 {
                     let _ = core.media.apply_answer_to_own_offer(&mut core.effects, MediaSide::A, &body);
                 }
-                self.pass_answer(core, context);
+                self.pass_sdp_answer_to_callee(core, context);
                 core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
                 self.on_timer(core, context, call)
             }
@@ -321,7 +330,7 @@ impl TakeoverProgress {
                 .end_billing_at_last_audio(call)
                 .on_event(core, context, StateMachineEvent::Hangup { reason: CDR_REASON_ENDED_WHILE_DOWN }),
             StateMachineEvent::Hangup { reason }
-                if SIDES.into_iter().any(|side| self.is_silent(core, context, side)) =>
+                if SIDES.into_iter().any(|side| self.is_party_awaiting_reconnect(core, context, side)) =>
             {
                 self.end_billing_at_last_audio(call).on_event(core, context, StateMachineEvent::Hangup { reason })
             }
@@ -330,7 +339,7 @@ impl TakeoverProgress {
     }
 
     /// Leaves the call to its former node if that may still serve it, and otherwise ends it.
-    fn on_no_ports(
+    fn on_relay_ports_unavailable(
         &mut self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -346,26 +355,29 @@ impl TakeoverProgress {
     }
 
     fn note_joined_party_audio(&mut self, core: &CommonState, context: &NodeContextWithTime<'_>) {
-        let is_there = |side: &MediaSide| core.leg(*side).is_some_and(|leg| !leg.has_hung_up && !leg.is_local());
-        let moved = SIDES.into_iter().filter(is_there).find(|side| self.legs[side.index()].is_idle());
+        let is_there =
+            |side: &MediaSide| core.leg(*side).is_some_and(|leg| !leg.has_hung_up && !leg.is_internal_media_endpoint());
+        let moved = SIDES.into_iter().filter(is_there).find(|side| self.legs[side.index()].has_finished_moving());
         if let Some(side) = moved
             && core.media.has_recent_report_of_speaking_member(context.now.mono)
         {
-            self.last_joined_audio = Some((side, context.now));
+            self.last_joined_audio = Some(JoinedAudio { side, at: context.now });
         }
     }
 
     fn last_audio(&self, side: MediaSide) -> Now {
-        self.last_joined_audio.filter(|(talker, _)| *talker == side).map_or(self.last_known_up, |(_, at)| at)
+        self.last_joined_audio.filter(|audio| audio.side == side).map_or(self.last_known_up, |audio| audio.at)
     }
 
     /// Ends the billed time of each leg at its last audio.
     fn end_billing_at_last_audio(&self, mut call: Box<ConnectedCall>) -> Box<ConnectedCall> {
-        let Some((side, at)) = self.last_joined_audio else { return call.ended_at(self.last_known_up) };
+        let Some(JoinedAudio { side, at }) = self.last_joined_audio else {
+            return call.with_backdated_end(self.last_known_up);
+        };
         call.early_end.get_or_insert_default().is_wait_free |= call.departed_party.is_none();
         // `left` dates one side, and `ended_at` the other.
         let (left, _) = *call.departed_party.get_or_insert((side.other(), self.last_known_up));
-        call.ended_at(if left == side { self.last_known_up } else { at })
+        call.with_backdated_end(if left == side { self.last_known_up } else { at })
     }
 
     /// Resends from this node each 200 that the call's previous node sent. A caller that missed the original moves to
@@ -380,12 +392,13 @@ impl TakeoverProgress {
     }
 
     /// Passes the caller's SDP answer to the callee, if its ACK has waited for that.
-    fn pass_answer(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+    fn pass_sdp_answer_to_callee(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
         if let Some(OwedCalleeAck { invite_cseq, awaits_answer: true }) = self.owed_ack {
             self.owed_ack = Some(OwedCalleeAck { invite_cseq, awaits_answer: false });
             let callee = &mut self.legs[MediaSide::B.index()];
             // A callee that has answered an offer of ours expects no SDP in the ACK.
-            let answer = if core.needs_offer(MediaSide::B) { None } else { core.media.last_sent_sdp(MediaSide::B) };
+            let answer =
+                if core.forbids_late_offer(MediaSide::B) { None } else { core.media.last_sent_sdp(MediaSide::B) };
             callee.owed_ack = Some(MissedAck { invite_cseq, body: answer.unwrap_or_default() });
             callee.stage = TakeoverReinviteStage::Due(context.now.mono);
             core.events.push_back(StateMachineEvent::Timer);
@@ -409,21 +422,21 @@ impl TakeoverProgress {
         let is_joined = core.leg_pairs.get(path).is_some_and(|path| path.leg(side).flow.is_between_calls());
         let is_move = message.get(Name::Subject) == Some(local::TAKEOVER_REINVITE_SUBJECT);
         if method == Method::Invite && is_joined && is_move {
-            self.answer_linked_takeover(core, context, &request);
+            self.answer_linked_call_reinvite(core, context, &request);
             return State::Connected(call);
         }
         if self.give_back.is_some() && (method == Method::Invite || (method == Method::Update && message.has_sdp())) {
-            self.legs[side.index()].note_own_offer();
+            self.legs[side.index()].note_offer_from_party();
             core.events.push_back(StateMachineEvent::Timer);
         }
-        let is_silent = self.is_silent(core, context, side.other());
+        let is_silent = self.is_party_awaiting_reconnect(core, context, side.other());
         if method == Method::Bye && bridge::continue_without(core, &mut call, side) {
             call.departed_party = call.departed_party.or(is_silent.then(|| (side, self.last_audio(side))));
             self.legs[side.index()].stage = TakeoverReinviteStage::Done;
-            self.legs[side.other().index()].end_silence(context.now.mono);
+            self.legs[side.other().index()].schedule_resume_reinvite(context.now.mono);
             return call.on_event(core, context, StateMachineEvent::Request(request));
         }
-        if method == Method::Bye && self.may_be_retransmitted(core, context, &call, side) {
+        if method == Method::Bye && self.may_bye_be_delayed(core, context, &call, side) {
             core.respond_with_status(context, server, status::OK);
             let ending = EndCause::new(status::OK, q850::NORMAL_CLEARING, EndedBy::Switch, CDR_REASON_ENDED_WHILE_DOWN);
             return ClearingState::release_answered_call(
@@ -436,14 +449,14 @@ impl TakeoverProgress {
             );
         }
         // The other party may have left long ago, which only the response to its re-INVITE would have shown.
-        let is_alone = self.give_back.is_none() && self.may_be_retransmitted(core, context, &call, side.other());
+        let is_alone = self.give_back.is_none() && self.may_bye_be_delayed(core, context, &call, side.other());
         let call =
             if method == Method::Bye && (is_silent || is_alone) { self.end_billing_at_last_audio(call) } else { call };
         call.on_event(core, context, StateMachineEvent::Request(request))
     }
 
     /// Answers the re-INVITE of a linked call that is being taken over too. Forwarded, each would wait for the other.
-    fn answer_linked_takeover(
+    fn answer_linked_call_reinvite(
         &mut self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,
@@ -453,14 +466,14 @@ impl TakeoverProgress {
         // Either call may have answered a change at its relay.
         let is_repetition =
             request.message.sdp().is_none_or(|offer| core.media.is_repeated_takeover_offer(request.side, &offer));
-        let has_change = !is_repetition || link.owes_answer(core);
+        let has_change = !is_repetition || link.party_owes_sdp_answer(core);
         let is_crossing = matches!(link.stage, TakeoverReinviteStage::Out { .. });
         // Only repetitions may cross, because the older offer or its answer could arrive last and undo the change.
         if self.ports_until.is_some() || (is_crossing && has_change) {
             return core.respond_with_status(context, request.server, status::REQUEST_PENDING);
         }
         if !link.is_done() {
-            link.confirm_old_answer(core);
+            link.stop_resending_old_200(core);
         }
         // Until our re-INVITE is sent, our last SDP has the previous node's address.
         let is_unsent = matches!(link.stage, TakeoverReinviteStage::Due(_));
@@ -475,14 +488,15 @@ impl TakeoverProgress {
 
     /// Whether a party may have been sending its BYE to the previous node for long. If that node has relayed audio
     /// meanwhile, its own row corrects ours.
-    fn may_be_retransmitted(
+    fn may_bye_be_delayed(
         &self,
         core: &CommonState,
         context: &NodeContextWithTime<'_>,
         call: &ConnectedCall,
         side: MediaSide,
     ) -> bool {
-        let has_moved = self.is_restart || self.legs[side.index()].is_idle() || core.is_linked(side);
+        let has_moved =
+            self.is_restart || self.legs[side.index()].has_finished_moving() || core.is_linked_to_other_call(side);
         !has_moved && self.has_been_silent_for_long(context, call) && !core.media.bypasses_relay()
     }
 
@@ -493,12 +507,17 @@ impl TakeoverProgress {
     }
 
     /// Whether a party has no audio until it reconnects. That wait is not billed if the call ends first.
-    fn is_silent(&self, core: &CommonState, context: &NodeContextWithTime<'_>, side: MediaSide) -> bool {
-        self.legs[side.index()].is_missing(context.now.mono)
-            && (core.is_linked(side)
-                || core.is_linked(side.other())
+    fn is_party_awaiting_reconnect(
+        &self,
+        core: &CommonState,
+        context: &NodeContextWithTime<'_>,
+        side: MediaSide,
+    ) -> bool {
+        self.legs[side.index()].is_party_unresponsive(context.now.mono)
+            && (core.is_linked_to_other_call(side)
+                || core.is_linked_to_other_call(side.other())
                 || core.registered_party(0, side).is_some()
-                || core.inbound_flow(side, context.locals).is_some())
+                || core.flow_over_any_inbound_tls(side, context.locals).is_some())
             && core.resources.has_relay_ports()
     }
 
@@ -520,18 +539,18 @@ impl TakeoverProgress {
         }
         match self.ports_until {
             Some(until) if context.now.mono < until => return State::Connected(call),
-            Some(_) => return self.on_no_ports(core, context, call, "relay did not answer"),
+            Some(_) => return self.on_relay_ports_unavailable(core, context, call, "relay did not answer"),
             None => {}
         }
-        self.report_silence(core, context);
+        self.report_silence_to_linked_call(core, context);
         for leg in &mut self.legs {
-            leg.reopen_if_outdated(core, context.now.mono);
+            leg.reschedule_if_session_changed(core, context.now.mono);
         }
         let mut advance = |side: MediaSide| {
             // A party whose own offer waits for this leg cannot answer first.
             let is_other_waiting =
                 core.leg(side.other()).is_some_and(|leg| matches!(leg.negotiation, Negotiation::PartyRequest { .. }));
-            let other_owes_answer = !is_other_waiting && self.legs[side.other().index()].owes_answer(core);
+            let other_owes_answer = !is_other_waiting && self.legs[side.other().index()].party_owes_sdp_answer(core);
             self.legs[side.index()].on_timer(core, context, other_owes_answer).map_err(|why| (side, why))
         };
         let result = advance(MediaSide::A).and_then(|()| advance(MediaSide::B));
@@ -539,23 +558,26 @@ impl TakeoverProgress {
     }
 
     /// Tells a linked call that the other party is missing. The report must not overtake the link's re-INVITE.
-    fn report_silence(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
+    fn report_silence_to_linked_call(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
         let now = context.now.mono;
         if self.report_at.take_if(|at| *at <= now).is_none() {
             return;
         }
         let leg = |side: MediaSide| &self.legs[side.index()];
-        let is_due =
-            |link: &MediaSide| core.is_linked(*link) && leg(*link).is_idle() && leg(link.other()).is_missing(now);
+        let is_due = |link: &MediaSide| {
+            core.is_linked_to_other_call(*link)
+                && leg(*link).has_finished_moving()
+                && leg(link.other()).is_party_unresponsive(now)
+        };
         if let Some(link) = SIDES.into_iter().find(is_due) {
             linked_silence::report_silence(core, context, link, self.last_audio(link).mono);
-            self.legs[link.index()] = TakeoverReinvite::reinvite_after_silence(link, now);
+            self.legs[link.index()] = TakeoverReinvite::for_resume_after_silence(link, now);
         }
         self.report_at = Some(now + linked_silence::SILENCE_REPORT_INTERVAL);
     }
 
-    /// Goes on after a step of a leg. If its party did not move, the call goes back to its former node, or else ends when
-    /// its media was last seen.
+    /// Goes on after a step of a leg. If its party did not move, the call goes back to its former node, or else ends
+    /// when its media was last seen.
     fn continue_after_leg_result(
         &mut self,
         core: &mut CommonState,
@@ -575,14 +597,16 @@ impl TakeoverProgress {
             if let Some(give_back) = &mut self.give_back {
                 give_back.bring_parties_to_one_relay(core, &mut self.legs, context.now.mono);
             }
-            if !self.legs.iter().any(TakeoverReinvite::is_pausing) {
+            if !self.legs.iter().any(TakeoverReinvite::is_media_pause_pending) {
                 self.legs.iter_mut().for_each(|leg| leg.shorten_pause_to(context.now.mono + OLD_RELAY_DRAIN_TIME));
             }
             if self.legs.iter().any(TakeoverReinvite::is_done) {
-                self.legs.iter_mut().for_each(|leg| leg.end_silence(context.now.mono));
+                self.legs.iter_mut().for_each(|leg| leg.schedule_resume_reinvite(context.now.mono));
             }
-            if self.legs[MediaSide::A.index()].is_done() && !self.legs.iter().any(TakeoverReinvite::has_stayed) {
-                self.pass_answer(core, context);
+            if self.legs[MediaSide::A.index()].is_done()
+                && !self.legs.iter().any(TakeoverReinvite::has_stayed_with_former_node)
+            {
+                self.pass_sdp_answer_to_callee(core, context);
             }
             let legs = core.leg_pairs.iter_mut().flat_map(|path| &mut path.legs).zip(&self.legs);
             legs.filter(|(_, reinvite)| reinvite.is_done()).for_each(|(leg, _)| leg.previous_node_flow = None);
@@ -635,7 +659,7 @@ impl TakeoverProgress {
         core.mark_party_departed(context, side);
         call.departed_party = Some((side, self.last_known_up));
         self.legs[side.index()].stage = TakeoverReinviteStage::Done;
-        self.legs[side.other().index()].end_silence(context.now.mono);
+        self.legs[side.other().index()].schedule_resume_reinvite(context.now.mono);
         State::Connected(call)
     }
 }

@@ -144,7 +144,7 @@ pub(crate) fn build_checkpoint(
     let progress = snapshot_phase(core, state, moving, now)?;
     let media = if let PhaseSnapshot::Established(held) = &progress { Some(&held.media) } else { None };
     let security = media.and_then(|media| media.security.clone());
-    let [passed_to_a, passed_to_b] = SIDES.map(|side| media?.stored_passed_sdp(side));
+    let [passed_to_a, passed_to_b] = SIDES.map(|side| media?.bypass_sdp_for_checkpoint(side));
     let services = media.unwrap_or(&core.media).services.as_ref().map(|it| Box::new(it.to_stored(now.mono)));
     let callees = state.answered_call().into_iter().flat_map(ConnectedCall::called_leg_rows);
     let setup = if let PhaseSnapshot::Setup(setup) = &progress { Some(setup) } else { None };
@@ -170,7 +170,7 @@ pub(crate) fn build_checkpoint(
         security,
         reserved: reserved_credit(callees.clone()),
         extension: Extension {
-            recorded: core.recorded_headers().to_vec(),
+            recorded: core.headers_recorded_for_cdr().to_vec(),
             ruled_legs: core.stored_leg_rules(),
             gaps: core.audio.as_ref().map(|log| log.to_stored(now.mono)),
             isup_acm: core.isup.acm.into(),
@@ -240,7 +240,9 @@ fn waiting_since(core: &CommonState, state: &State) -> Option<Instant> {
 /// The milliseconds from the answer to the last sign of both parties. `None` if the call is not in doubt.
 fn confirmed_ms(call: &ConnectedCall, moving: Option<&TakeoverProgress>) -> Option<u64> {
     let interrupted = || Some(call.audio_watch()?.interrupted_at()?.mono);
-    Some(millis(moving.and_then(TakeoverProgress::unconfirmed_since).or_else(interrupted)?.since(call.answered)))
+    Some(millis(
+        moving.and_then(TakeoverProgress::last_known_up_unless_restart).or_else(interrupted)?.since(call.answered),
+    ))
 }
 
 pub(crate) fn snapshot_caller(core: &CommonState, caller: &Caller) -> CallerSnapshot {
@@ -255,7 +257,7 @@ pub(crate) fn snapshot_caller(core: &CommonState, caller: &Caller) -> CallerSnap
         lrn: caller.lrn.clone(),
         call_id: caller.call_id.clone(),
         tag: caller.tag.clone(),
-        has_channel: core.resources.admitted_trunk().is_some(),
+        has_channel: core.resources.ingress_trunk_with_channel().is_some(),
         requests_privacy: caller.requests_privacy,
         is_emergency: caller.is_emergency,
     }
@@ -280,7 +282,7 @@ fn leg_charges((index, callee): (u32, &CdrCalleeFields)) -> Option<LegCharges> {
         return None;
     }
     let reserved = callee.meters.iter().flat_map(|meter| {
-        let talked_seconds = meter.talked_seconds();
+        let talked_seconds = meter.talk_seconds_at_reservation();
         meter.reservations().map(move |(book, Money(amount))| ReservedCredit {
             account: book.to_string(),
             amount,
@@ -372,9 +374,9 @@ fn snapshot_established(
         remaining_duration: call.until.since(now.mono),
         targets: core
             .resources
-            .acquired_targets()
+            .held_egress_channels()
             .iter()
-            .map(|(number, to)| (*number, SourceOrDestination::from_attempt_target(to)))
+            .map(|channel| (channel.attempt, SourceOrDestination::from_attempt_target(&channel.target)))
             .collect(),
         transferor: core
             .change
@@ -410,9 +412,9 @@ pub(super) fn snapshot_setup(core: &CommonState, state: &State, now: Now) -> Opt
         has_relay_ports: core.resources.has_relay_ports(),
         targets: core
             .resources
-            .acquired_targets()
+            .held_egress_channels()
             .iter()
-            .map(|(number, to)| (*number, SourceOrDestination::from_attempt_target(to)))
+            .map(|channel| (channel.attempt, SourceOrDestination::from_attempt_target(&channel.target)))
             .collect(),
         attempt: attempt.map(|attempt| snapshot_current_attempt(attempt, rest, now)),
         route: core.setup.route.as_deref().map_or_else(RouteSnapshot::default, |route| snapshot_route(ringing, route)),

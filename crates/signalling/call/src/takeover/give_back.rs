@@ -43,7 +43,7 @@ impl GiveBack {
     }
 
     /// Notes that both parties send audio to this node, so that neither waits in silence.
-    pub(super) fn note_audio(&mut self, now: Instant) {
+    pub(super) fn note_two_way_audio(&mut self, now: Instant) {
         if let Some(until) = &mut self.split_until {
             *until = now + SPLIT_CALL_TIMEOUT;
         }
@@ -61,8 +61,9 @@ impl GiveBack {
         legs: &mut [TakeoverReinvite; 2],
         now: Instant,
     ) {
-        let is_remote = |side: MediaSide| core.leg(side).is_some_and(|leg| !leg.has_hung_up && !leg.is_local());
-        let has_stayed = legs.iter().any(TakeoverReinvite::has_stayed);
+        let is_remote =
+            |side: MediaSide| core.leg(side).is_some_and(|leg| !leg.has_hung_up && !leg.is_internal_media_endpoint());
+        let has_stayed = legs.iter().any(TakeoverReinvite::has_stayed_with_former_node);
         let split_until = self.split_until.take();
         for side in SIDES.into_iter().filter(|side| is_remote(*side)) {
             let has_other_moved = legs[side.other().index()].has_moved();

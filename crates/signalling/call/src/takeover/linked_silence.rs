@@ -37,7 +37,7 @@ pub(super) fn report_silence(
 
 /// Reports to `side`, if that is a linked call, that the audio has ended for good.
 pub(crate) fn report_cut_off(core: &mut CommonState, context: &NodeContextWithTime<'_>, side: MediaSide) {
-    if core.is_linked(side) {
+    if core.is_linked_to_other_call(side) {
         send_report(core, context, side, AUDIO_ENDED_REPORT_BODY);
     }
 }
@@ -64,7 +64,7 @@ pub(crate) fn on_request(
     call: &mut ConnectedCall,
     IncomingRequest { side, message, .. }: &IncomingRequest,
 ) {
-    if !core.is_linked(*side) {
+    if !core.is_linked_to_other_call(*side) {
         return;
     }
     let reported_ms =
@@ -87,7 +87,7 @@ pub(crate) fn on_request(
             .clients
             .iter()
             .any(|it| it.side == side.other() && it.awaits_final_response() && it.is_calling());
-        if core.is_linked(side.other()) && !is_busy {
+        if core.is_linked_to_other_call(side.other()) && !is_busy {
             report_silence(core, context, side.other(), since.mono);
         }
     }

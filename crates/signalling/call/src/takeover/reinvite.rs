@@ -154,7 +154,7 @@ impl TakeoverReinvite {
     }
 
     /// Whether the party has not followed.
-    pub(super) fn has_stayed(&self) -> bool {
+    pub(super) fn has_stayed_with_former_node(&self) -> bool {
         self.kind == TakeoverReinviteKind::Stay
     }
 
@@ -164,14 +164,14 @@ impl TakeoverReinvite {
     }
 
     /// Notes that the party has sent an offer, whose answer has this node's addresses.
-    pub(super) fn note_own_offer(&mut self) {
+    pub(super) fn note_offer_from_party(&mut self) {
         if self.has_returned() {
             self.kind = TakeoverReinviteKind::Move;
         }
     }
 
-    /// The re-INVITE that withdraws a report to a linked call. It waits for [`Self::end_silence`].
-    pub(super) fn reinvite_after_silence(side: MediaSide, now: Instant) -> Self {
+    /// The re-INVITE that withdraws a report to a linked call. It waits for [`Self::schedule_resume_reinvite`].
+    pub(super) fn for_resume_after_silence(side: MediaSide, now: Instant) -> Self {
         Self {
             kind: TakeoverReinviteKind::Resume,
             stage: TakeoverReinviteStage::Waiting,
@@ -182,27 +182,27 @@ impl TakeoverReinvite {
 
     /// Stops resending the previous owner's 200, because the party has accepted or sent a re-INVITE. A later 200, to a
     /// linked call's own re-INVITE, must still be resent until its ACK.
-    pub(super) fn confirm_old_answer(&mut self, core: &mut CommonState) {
+    pub(super) fn stop_resending_old_200(&mut self, core: &mut CommonState) {
         if !std::mem::replace(&mut self.has_old_answer, true) {
             core.transactions.answers.retain(|answer| answer.side != self.side);
         }
     }
 
     /// Notes that the other party has moved.
-    pub(super) fn end_silence(&mut self, now: Instant) {
+    pub(super) fn schedule_resume_reinvite(&mut self, now: Instant) {
         if (self.kind, self.stage) == (TakeoverReinviteKind::Resume, TakeoverReinviteStage::Waiting) {
             self.stage = TakeoverReinviteStage::Due(now);
             self.began = now;
         }
     }
 
-    /// Whether the leg has moved, and at most waits for [`Self::end_silence`].
-    pub(super) fn is_idle(&self) -> bool {
+    /// Whether the leg has moved, and at most waits for [`Self::schedule_resume_reinvite`].
+    pub(super) fn has_finished_moving(&self) -> bool {
         let awaits_resume = self.kind == TakeoverReinviteKind::Resume && self.stage == TakeoverReinviteStage::Waiting;
         awaits_resume || (self.is_done() && !self.is_with_former_node())
     }
 
-    pub(super) fn is_pausing(&self) -> bool {
+    pub(super) fn is_media_pause_pending(&self) -> bool {
         self.kind == TakeoverReinviteKind::Pause && !self.is_done()
     }
 
@@ -217,7 +217,7 @@ impl TakeoverReinvite {
         }
     }
 
-    pub(super) fn postponed_since(self, since: Option<Instant>) -> Self {
+    pub(super) fn with_postponed_start(self, since: Option<Instant>) -> Self {
         Self { began: since.unwrap_or(self.began), was_postponed: since.is_some(), ..self }
     }
 
@@ -227,7 +227,7 @@ impl TakeoverReinvite {
 
     /// Whether the party has left the re-INVITE unanswered for so long that it is assumed to have had no audio since
     /// the takeover.
-    pub(crate) fn is_missing(&self, now: Instant) -> bool {
+    pub(crate) fn is_party_unresponsive(&self, now: Instant) -> bool {
         !self.kind.is_optional()
             && matches!(self.stage, TakeoverReinviteStage::Out { heard: false, .. })
             && now.since(self.began) >= TAKEOVER_PARTY_MISSING_TIMEOUT
@@ -249,7 +249,7 @@ impl TakeoverReinvite {
     /// Handles the caller's ACK of a 200. A caller that processed this node's 200 has moved. One that only repeats its
     /// ACK of the previous node's 200 has ignored ours and may have hung up, so it is re-invited.
     pub(crate) fn on_caller_ack(&mut self, core: &mut CommonState, now: Instant, has_read: bool) {
-        let owes_answer = self.owes_answer(core);
+        let owes_answer = self.party_owes_sdp_answer(core);
         match self.stage {
             TakeoverReinviteStage::Due(_) if has_read && !owes_answer => {
                 self.report_outcome(core, TakeoverReinviteResponse::Answered);
@@ -261,22 +261,24 @@ impl TakeoverReinvite {
     }
 
     /// Whether the party has yet to answer a change that the other party has made at the relay.
-    pub(super) fn owes_answer(&self, core: &CommonState) -> bool {
-        !self.is_idle()
+    pub(super) fn party_owes_sdp_answer(&self, core: &CommonState) -> bool {
+        !self.has_finished_moving()
             && !self.is_with_former_node()
             && (self.carries_change || core.leg(self.side).is_some_and(|leg| leg.is_outdated))
     }
 
     /// Schedules another re-INVITE if the party has moved, and the other one has changed the session since.
-    pub(super) fn reopen_if_outdated(&mut self, core: &CommonState, now: Instant) {
-        let is_outdated = core.leg(self.side).is_some_and(|leg| leg.is_outdated && !leg.has_hung_up && !leg.is_local());
+    pub(super) fn reschedule_if_session_changed(&mut self, core: &CommonState, now: Instant) {
+        let is_outdated = core
+            .leg(self.side)
+            .is_some_and(|leg| leg.is_outdated && !leg.has_hung_up && !leg.is_internal_media_endpoint());
         if is_outdated && self.kind == TakeoverReinviteKind::Move && self.is_done() {
             self.stage = TakeoverReinviteStage::Due(now);
         }
     }
 
-    /// Processes expired timers. While the other party [owes an answer](Self::owes_answer), its SDP is not offered to
-    /// this one, which could take it for a hold.
+    /// Processes expired timers. While the other party [owes an answer](Self::party_owes_sdp_answer), its SDP is not
+    /// offered to this one, which could take it for a hold.
     pub(crate) fn on_timer(
         &mut self,
         core: &mut CommonState,
@@ -288,7 +290,8 @@ impl TakeoverReinvite {
                 let negotiation = core.leg(self.side).map(|leg| leg.negotiation);
                 let is_negotiating =
                     matches!(negotiation, Some(Negotiation::PartyRequest { .. } | Negotiation::AwaitingAnswer));
-                let awaits_other = other_owes_answer && !self.owes_answer(core) && !self.is_with_former_node();
+                let awaits_other =
+                    other_owes_answer && !self.party_owes_sdp_answer(core) && !self.is_with_former_node();
                 if is_negotiating || awaits_other {
                     self.stage = TakeoverReinviteStage::Due(context.now.mono + PARTY_REQUEST_POLL_INTERVAL);
                 } else {
@@ -308,14 +311,14 @@ impl TakeoverReinvite {
     }
 
     fn send_reinvite(&mut self, core: &mut CommonState, context: &NodeContextWithTime<'_>) {
-        let is_absent = core.leg(self.side).is_none_or(|leg| leg.has_hung_up || leg.is_local());
+        let is_absent = core.leg(self.side).is_none_or(|leg| leg.has_hung_up || leg.is_internal_media_endpoint());
         let body = match self.kind {
             TakeoverReinviteKind::Move | TakeoverReinviteKind::Resume | TakeoverReinviteKind::Undo => {
                 core.media.repeat_last_sdp_as_offer(self.side, !self.offers_all_codecs)
             }
-            TakeoverReinviteKind::Pause => core.media.inactive_offer(self.side),
+            TakeoverReinviteKind::Pause => core.media.build_inactive_offer(self.side),
             TakeoverReinviteKind::Return | TakeoverReinviteKind::Stay => {
-                self.former_sdp.as_ref().and_then(|sdp| core.media.former_offer(self.side, sdp))
+                self.former_sdp.as_ref().and_then(|sdp| core.media.reoffer_sdp_of_former_node(self.side, sdp))
             }
         };
         let body = if is_absent { None } else { body };
@@ -338,7 +341,7 @@ impl TakeoverReinvite {
         };
         let request = OutgoingDialogRequest::new(context, "INVITE", purpose, &body);
         let min_se = self.interval.map_or(context.settings.min_se, |policy| policy.min_seconds);
-        let is_linked = core.is_linked(self.side);
+        let is_linked = core.is_linked_to_other_call(self.side);
         let sent =
             core.send_dialog_request(context, self.side, OutgoingDialogRequest { min_se, ..request }, |invite| {
                 if is_linked {
@@ -446,7 +449,7 @@ impl TakeoverReinvite {
         client: u32,
         message: &Message,
     ) {
-        self.confirm_old_answer(core);
+        self.stop_resending_old_200(core);
         self.owed_ack = None;
         if core.leg(self.side).is_some_and(|leg| leg.is_outdated) {
             // The other party has changed the session since this offer.
@@ -513,7 +516,7 @@ impl TakeoverReinvite {
     }
 
     /// Handles a re-INVITE that got no response.
-    pub(crate) fn on_lost(
+    pub(crate) fn on_no_response(
         &mut self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,

@@ -49,7 +49,7 @@ pub(crate) fn restart_setup(
     adopt_caller(core, context, &setup, &interrupted.reached);
     if !interrupted.is_overdue {
         if let Some(waiting) = &more.waiting {
-            waiting.resume_waiting(core, context, RestoreLocation::Elsewhere);
+            waiting.restore_pending_replaces_invite(core, context, RestoreLocation::Elsewhere);
         }
         repeat_provisional(core, context, &setup);
         let ringing = setup.attempt.as_ref().and_then(|attempt| attempt.ringing);
@@ -143,7 +143,7 @@ fn adopt_caller(
         early_tags: setup.early_tags.as_slice().into(),
         ..caller
     }));
-    caller.present_decided_number();
+    caller.apply_caller_id_from_lookup();
     emergency::present_callback(caller);
     lookups::allow_name(caller);
 }
@@ -189,7 +189,7 @@ fn record_unknown_leg(
     core.attempt_count += 1;
     attempt.number = core.attempt_count;
     attempt.call_id = invite.call_id().into();
-    core.close_row(
+    core.close_non_final_cdr_row(
         context,
         &CdrCalleeFields::from_attempt(&attempt),
         &EndCause::new(status::REQUEST_TERMINATED, q850::NORMAL_CLEARING, EndedBy::Switch, "repeated after takeover"),
@@ -212,10 +212,10 @@ fn keep_early_dialogs(
     for (part, caller_tag) in setup.early_dialogs.iter().rev().zip(setup.early_tags.iter().rev().cloned()) {
         let mut leg = restore_leg(part.clone(), Duration::ZERO, context.now.mono);
         let current_flow = ReachedParty::find_flow(reached, leg.flow);
-        leg.take_over(context.locals, core.takeover_cseq_gap(), false);
+        leg.adapt_after_takeover(context.locals, core.takeover_cseq_gap(), false);
         leg.flow = current_flow.unwrap_or(leg.flow);
         let cseq = invites.iter().find(|invite| invite.call_id() == leg.dialog.call_id()).and_then(Message::cseq);
-        match core.resources.acquired_target(leg.attempt).zip(cseq) {
+        match core.resources.egress_target_of_attempt(leg.attempt).zip(cseq) {
             Some((target, cseq)) => {
                 let callee = TrunkOrUser::from_attempt_target(target).name().clone();
                 let is_reachable = current_flow.is_some() || matches!(target, AttemptTarget::Trunk(_));
@@ -232,7 +232,7 @@ fn keep_early_dialogs(
 
 /// Keeps an INVITE without a known dialog for [`crate::setup::adoption`].
 fn keep_invite(core: &mut CommonState, context: &NodeContextWithTime<'_>, out: &InviteSnapshot) {
-    let Some(target) = core.resources.acquired_target(out.attempt) else { return };
+    let Some(target) = core.resources.egress_target_of_attempt(out.attempt) else { return };
     let Ok(request) = Message::parse(out.bytes.clone()) else { return };
     let callee = TrunkOrUser::from_attempt_target(target).name().clone();
     let invite = PreTakeoverInvite {

@@ -91,7 +91,7 @@ impl InterruptedOperations {
             }
             exchange.resume_request(core, context, place == RestoreLocation::Elsewhere);
         }
-        self.waiting.and_then(|waiting| waiting.resume_waiting(core, context, place));
+        self.waiting.and_then(|waiting| waiting.restore_pending_replaces_invite(core, context, place));
         let Some(TransferSnapshot { subscription }) = self.transfer else { return };
         core.free_spare_ports();
         match &mut core.change.transfer {
@@ -125,10 +125,10 @@ pub(crate) enum RestoreLocation {
 pub(crate) fn release_spare_egress(core: &mut CommonState, invites: &[InviteSnapshot], attempt: Option<u32>) {
     let legs = core.leg_pairs.iter().flat_map(|path| &path.legs).map(|leg| leg.attempt);
     let kept: SmallVec<[u32; 3]> = legs.chain(invites.iter().map(|out| out.attempt)).chain(attempt).collect();
-    let sequence_gap = core.resources.acquired_targets().iter().map(|(attempt, _)| *attempt);
+    let sequence_gap = core.resources.held_egress_channels().iter().map(|channel| channel.attempt);
     let sequence_gap: SmallVec<[u32; 1]> = sequence_gap.filter(|attempt| !kept.contains(attempt)).collect();
     for attempt in sequence_gap {
-        core.resources.release_egress(&mut core.effects, attempt);
+        core.resources.release_egress_channel(&mut core.effects, attempt);
     }
 }
 
@@ -146,7 +146,7 @@ pub(crate) fn cancel_outstanding_invite(
         RestoreLocation::Here => out.flow,
         RestoreLocation::Elsewhere => rebind_flow_to_this_node(out.flow, context.locals),
     };
-    let trunk = core.resources.acquired_target(out.attempt).and_then(|target| target.as_origin().trunk());
+    let trunk = core.resources.egress_target_of_attempt(out.attempt).and_then(|target| target.as_origin().trunk());
     let transports =
         RequestTransportHistory::new(context, trunk.filter(|trunk| !trunk.registers()), &flow, &out.bytes, true);
     let mut client = ClientTransaction::new(context, out.branch, Method::Invite, out.side, flow, out.bytes);
@@ -175,7 +175,7 @@ pub(crate) fn cancel_outstanding_invite(
 
 impl WaitingCall {
     /// Lets that call or phone wait on this node, until the callee has answered or the parties have moved here.
-    pub(crate) fn resume_waiting(
+    pub(crate) fn restore_pending_replaces_invite(
         &self,
         core: &mut CommonState,
         context: &NodeContextWithTime<'_>,

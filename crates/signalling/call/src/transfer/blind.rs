@@ -12,8 +12,8 @@ use crate::setup::{emergency, gate};
 use routing::Refusal;
 use std::sync::Arc;
 
-/// Routes the new leg as a call by the [`transferor_as_caller`] on `by`, so that it can transfer only to numbers that it may
-/// call.
+/// Routes the new leg as a call by the [`transferor_as_caller`] on `by`, so that it can transfer only to numbers that
+/// it may call.
 pub(crate) fn plan_route(
     core: &mut CommonState,
     context: &NodeContextWithTime<'_>,
@@ -52,7 +52,7 @@ pub(crate) fn transferor_as_caller(
     let caller = core.caller.as_ref()?;
     let stays = core.leg_pairs.first()?.leg(by.other());
     let mut party = PartyIdentity::of_side(core, context, by.other());
-    if stays.is_local() && caller.requests_privacy {
+    if stays.is_internal_media_endpoint() && caller.requests_privacy {
         party = PartyIdentity::withheld();
     }
     // A trunk rule may have left no number in To.
@@ -61,7 +61,7 @@ pub(crate) fn transferor_as_caller(
         core.party_on_side(by.other()).map(|party| numbers::notation_of_party(context, &party)).unwrap_or_default();
     // The dialog of a phone has its login, and that of a linked call may name a party that has left.
     let public = party.public_number_for_account(&source.account_name());
-    if core.is_linked(by.other()) {
+    if core.is_linked_to_other_call(by.other()) {
         public.unwrap_or_default().clone_into(&mut shown);
     }
     let presented = if party.user.is_empty() { &shown } else { public.unwrap_or(&shown) };

@@ -22,7 +22,7 @@ pub(crate) fn retry_with_more_codecs(
     let Some((stays, codecs)) = core.change.transfer.as_ref().map(|it| (it.replaced_side.other(), it.codecs)) else {
         return false;
     };
-    let may_transcode = offered.is_some_and(|media| media.could_transcode(stays))
+    let may_transcode = offered.is_some_and(|media| media.could_enable_transcoding(stays))
         && core.may_transcode(context, [core.party_on_side(stays).as_ref(), target]);
     let next = match codecs {
         TransferCodecStage::Known if can_ask(core, stays) => {

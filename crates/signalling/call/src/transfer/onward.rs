@@ -30,7 +30,7 @@ pub(crate) fn program_of_attempt(
 ) -> Option<MenuOrStreamProgram> {
     let caller = core.caller.as_deref()?;
     let invite = core.setup.invite.as_deref();
-    let party = attempt.paying_caller().unwrap_or(caller);
+    let party = attempt.forwarding_or_transferring_caller().unwrap_or(caller);
     let transferred = attempt.requester.as_ref().map_or("", |requester| &requester.name);
     let received = invite.map_or(transferred, |invite| CopiedInviteDetails::from_invite(invite).from);
     let forwards = invite.and_then(Message::max_forwards).map(|forwards| forwards.saturating_sub(1));

@@ -49,7 +49,7 @@ pub(crate) fn play_to_remaining_party(
     target: Option<&CallAttempt>,
 ) {
     let Some(mut transfer) =
-        core.change.transfer.take_if(|transfer| transfer.has_rung && core.media.can_play_progress())
+        core.change.transfer.take_if(|transfer| transfer.has_rung && core.media.can_play_ringback_or_early_media())
     else {
         return;
     };
@@ -68,7 +68,7 @@ pub(crate) fn play_to_remaining_party(
         transfer.ports = Some(media.ports.clone());
     }
     let replaced = core.leg_pairs[0].leg(transfer.replaced_side);
-    if transfer.early_sdp.is_none() && (replaced.is_local() || replaced.has_hung_up) {
+    if transfer.early_sdp.is_none() && (replaced.is_internal_media_endpoint() || replaced.has_hung_up) {
         let by = transfer.replaced_side;
         let stays = transfer.replaced_side.other();
         // The keys that passed end to end have left with the transferor, so the tone needs one of ours.

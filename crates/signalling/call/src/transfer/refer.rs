@@ -97,7 +97,7 @@ pub(crate) fn is_emergency(
         return false;
     };
     if replaces.is_some() {
-        return core.has_emergency_service() || names_emergency_call(message);
+        return core.has_emergency_exemption() || names_emergency_call(message);
     }
     gate::plan_target(core, context, &sender, &number).is_ok_and(|(_, plan)| plan.emergency && !plan.is_test)
 }

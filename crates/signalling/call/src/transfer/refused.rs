@@ -107,7 +107,7 @@ pub(crate) fn record_interrupted(
     attempt: u32,
     invite: &Message,
 ) {
-    let target = core.resources.acquired_target(attempt).filter(|target| !target.is_local_party());
+    let target = core.resources.egress_target_of_attempt(attempt).filter(|target| !target.is_local_party());
     let Some(trunk) = target.and_then(|target| target.trunk()).cloned() else { return };
     let called_out = Uri::parse(invite.uri()).and_then(|uri| uri.user).unwrap_or_default();
     let request = core.change.transfer.as_ref().and_then(|transfer| transfer.refer.clone());
@@ -137,7 +137,7 @@ fn write_row(core: &mut CommonState, context: &NodeContextWithTime<'_>, callee: 
         core.attempt_count += 1;
         // A node that takes the call over must not reuse the row's number.
         core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
-        core.close_row(
+        core.close_non_final_cdr_row(
             context,
             &CdrCalleeFields { attempt: core.attempt_count, started: context.now.wall, ..callee },
             why,

@@ -84,14 +84,14 @@ pub(crate) fn on_timer(core: &mut CommonState, context: &NodeContextWithTime<'_>
         if only_receives || core.leg_pairs[0].leg(other).is_outdated {
             core.media.offer_current_sdp(other)
         } else {
-            core.media.offer_again(other)
+            core.media.reoffer_last_received_sdp(other)
         }
     };
     let Some(body) = body else {
         core.change.reinvite = None;
         return;
     };
-    if core.leg_pairs[0].leg(reinvite.side).is_local() {
+    if core.leg_pairs[0].leg(reinvite.side).is_internal_media_endpoint() {
         let is_lost =
             core.media.answer_locally(&mut core.effects, reinvite.side, body).is_err() && reinvite.is_required;
         core.events.extend(is_lost.then_some(StateMachineEvent::Hangup { reason: "parties cannot be joined" }));
@@ -121,7 +121,11 @@ fn is_busy(core: &CommonState, side: MediaSide) -> bool {
         .answers
         .iter()
         .any(|answer| answer.late_offer_transaction.is_some() && !answer.machine.is_over());
-    !core.may_offer(0, side) || core.media.open_offer().is_some() || came || late || core.resources.awaits_relay_ports()
+    !core.may_offer(0, side)
+        || core.media.side_with_open_offer().is_some()
+        || came
+        || late
+        || core.resources.awaits_relay_ports()
 }
 
 /// Handles a response to the re-INVITE. An error means that the leg is no longer usable.
@@ -135,7 +139,7 @@ pub(crate) fn on_response(
     let code = message.code().unwrap_or(0);
     // A party may have joined since this re-INVITE was sent, which makes the next one due.
     let Some(mut reinvite) = core.change.reinvite.filter(|it| code >= 200 && it.side == side && it.at.is_none()) else {
-        core.acknowledge_crossed_reinvite(context, client, message);
+        core.ack_or_cancel_crossed_reinvite(context, client, message);
         return Ok(());
     };
     if reinvite.asks_for_offer {

@@ -204,7 +204,7 @@ fn digits_are_collected_in_a_plain_call_without_any_sip_message() {
     callee_presses(&mut world, "789");
     assert_eq!((results(&world), plan(&world), world.trace()), (vec!["done789".into()], None, before));
     (0..20).for_each(|_| request(&mut world, CallAction { timeout_seconds: 60, ..action(Collect, "") }));
-    assert!(world.node.calls[0].action_refusal().is_some());
+    assert!(world.node.calls[0].api_action_refusal_reason().is_some());
     finish(&mut world, BOB);
     assert_eq!(results(&world)[1..], ["call ended"; call::MAX_QUEUED_API_ACTIONS]);
 }

@@ -100,8 +100,8 @@ fn the_interruption_by_a_node_failure_is_tandems_fault() {
     report(&mut world, AudioGaps::default());
     let failed = world.now.mono;
     world.run_for(SECOND * 3);
-    world.node.calls[0].adopt_audio(world.now, Some(failed));
-    world.node.calls[0].note_leg_moved(world.now);
+    world.node.calls[0].start_audio_gap_tracking_on_takeover(world.now, Some(failed));
+    world.node.calls[0].extend_takeover_audio_gap(world.now);
     end(&mut world, 0, [0, 0]);
     let row = &world.node.rows[0];
     assert!(audio(row) == Some(("tandem", [0, 0])) && row.mos < 3.5, "{row:?}");
@@ -135,8 +135,8 @@ fn audio_that_the_kernel_carried_through_a_crash_is_no_gap() {
         world.node.input(world.now, &mut world.net, 0, Input::MediaSurvivesCrash(is_in_kernel));
         let crashed = world.now.mono;
         world.run_for(SECOND * seconds);
-        world.node.calls[0].adopt_audio_after_crash(world.now, crashed, SECOND * 10);
-        world.node.calls[0].note_leg_moved(world.now);
+        world.node.calls[0].start_audio_gap_tracking_after_crash(world.now, crashed, SECOND * 10);
+        world.node.calls[0].extend_takeover_audio_gap(world.now);
         end(&mut world, 0, [0, 0]);
         assert_eq!(audio(&world.node.rows[0]), is_blamed.then_some(("tandem", [0, 0])), "{is_in_kernel} {seconds}");
     }

@@ -103,7 +103,7 @@ fn party_whose_audio_arrives_has_moved_without_a_response() {
         world.run_for(SECOND);
         let node = &mut world.node;
         let cx = call::NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
-        node.calls[0].watch_audio(&cx, world.now, [Some(Duration::ZERO); 2], call::NodeConnectivity::Whole);
+        node.calls[0].on_silence_report(&cx, world.now, [Some(Duration::ZERO); 2], call::NodeConnectivity::Whole);
         assert_ne!(media_targets(&world)[ALICE], before[ALICE], "{}", world.trace());
     }
 }
@@ -130,7 +130,7 @@ fn former_node_ends_a_call_that_was_given_back() {
         if has_resumed {
             let node = &world.node;
             let cx = call::NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
-            former.resume_after_takeover(&cx, world.now, false);
+            former.resume_after_attempted_takeover(&cx, world.now, false);
         } else {
             former.note_lost_lease();
         }
@@ -154,7 +154,7 @@ fn former_node_fetches_back_a_party_whose_new_node_has_failed() {
     world.run_for(SECOND);
     let node = &world.node;
     let cx = call::NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
-    former.resume_after_takeover(&cx, world.now, true);
+    former.resume_after_attempted_takeover(&cx, world.now, true);
     world.node.calls[0] = former;
     world.node.address = former_address;
     world.run_for(SECOND * 40);

@@ -1,4 +1,5 @@
-//! Requests within a dialog that are about one leg: a back-to-back user agent answers them itself, whatever the far end can do.
+//! Requests within a dialog that are about one leg: a back-to-back user agent answers them itself, whatever the far end
+//! can do.
 
 use call::record::EndedBy;
 use sip::{Method, Name};

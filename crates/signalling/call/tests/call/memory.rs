@@ -113,7 +113,7 @@ fn ended_call_is_kept_for_timer_j_only_if_its_bye_is_retransmitted() {
             (0..copies).for_each(|_| world.net.send(world.now.mono, from, to, bye.clone()));
         }
         world.run_for(Duration::from_secs(seconds - 1));
-        assert!(world.node.calls.iter().any(call::Call::is_lingering), "{}", world.trace());
+        assert!(world.node.calls.iter().any(call::Call::only_answers_retransmissions), "{}", world.trace());
         world.run_for(Duration::from_secs(2));
         world.assert_settled();
     }

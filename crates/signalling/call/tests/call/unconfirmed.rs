@@ -85,7 +85,12 @@ fn checkpoint_of_a_queued_takeover_keeps_the_time_of_the_first_failure() {
 fn report_quiet(world: &mut World, quiet: Duration) {
     let node = &mut world.node;
     let cx = call::NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
-    node.calls[0].watch_audio(&cx, world.now, [Some(Duration::ZERO), Some(quiet)], call::NodeConnectivity::CutOff);
+    node.calls[0].on_silence_report(
+        &cx,
+        world.now,
+        [Some(Duration::ZERO), Some(quiet)],
+        call::NodeConnectivity::CutOff,
+    );
     // Any input makes the node execute the call's effects.
     node.input(world.now, &mut world.net, 0, Input::RecordingLost);
     world.run_for(SECOND);
@@ -112,7 +117,7 @@ fn bye_outlasts_an_outage_of_a_minute_only_during_a_partition() {
         let mut world = talking();
         let node = &mut world.node;
         let cx = NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
-        node.calls[0].watch_audio(&cx, world.now, [Some(Duration::ZERO); 2], connectivity);
+        node.calls[0].on_silence_report(&cx, world.now, [Some(Duration::ZERO); 2], connectivity);
         world.agents[CALLEE].script.unresponsive = true;
         world.act(0, testkit::Agent::hang_up);
         world.run_for(SECOND * 60);
@@ -133,7 +138,7 @@ fn billed_time_runs_again_when_audio_returns_during_an_unanswered_media_restart(
     world.agents[CALLEE].script.unresponsive = true;
     let node = &mut world.node;
     let cx = NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
-    node.calls[0].watch_audio(&cx, world.now, [Some(SECOND * 2); 2], call::NodeConnectivity::CutOff);
+    node.calls[0].on_silence_report(&cx, world.now, [Some(SECOND * 2); 2], call::NodeConnectivity::CutOff);
     node.input(world.now, &mut world.net, 0, Input::MediaMissing);
     world.run_for(SECOND * 10);
     assert!(!world.node.calls[0].is_ready_to_move(), "the pause is unanswered: {}", world.trace());
@@ -150,14 +155,17 @@ fn a_cut_off_node_learns_from_a_party_that_its_call_was_taken_over() {
     world.fail_over(SECOND);
     world.run_for(SECOND * 2);
     world.node.calls[0] = cut_off;
-    assert!(!world.node.calls[0].is_superseded());
+    assert!(!world.node.calls[0].is_taken_over_by_other_node());
     report_quiet(&mut world, SECOND * 2);
     report_quiet(&mut world, SECOND * 3);
-    assert!(!world.node.calls[0].is_superseded(), "the caller still sends here, so the callee may be sent back");
+    assert!(
+        !world.node.calls[0].is_taken_over_by_other_node(),
+        "the caller still sends here, so the callee may be sent back"
+    );
     let node = &mut world.node;
     let cx = call::NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
-    node.calls[0].watch_audio(&cx, world.now, [Some(SECOND * 2); 2], call::NodeConnectivity::CutOff);
-    assert!(world.node.calls[0].is_superseded(), "{}", world.trace());
+    node.calls[0].on_silence_report(&cx, world.now, [Some(SECOND * 2); 2], call::NodeConnectivity::CutOff);
+    assert!(world.node.calls[0].is_taken_over_by_other_node(), "{}", world.trace());
 }
 
 #[test]
@@ -167,8 +175,8 @@ fn open_row_ends_at_a_stall_until_the_audio_returns() {
     world.run_for(SECOND * 3);
     let node = &mut world.node;
     let cx = call::NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
-    node.calls[0].note_stall(&cx, world.now, stalled.mono);
-    let revision = node.calls[0].poll_row_revision();
+    node.calls[0].pause_billing_after_node_stall(&cx, world.now, stalled.mono);
+    let revision = node.calls[0].poll_cdr_revision();
     assert!(matches!(revision, Some(Effect::Record(CdrOperation::Revise(row))) if row.ended == stalled.wall));
     let returned = world.now.wall;
     report_quiet(&mut world, Duration::ZERO);
@@ -183,7 +191,7 @@ fn hangup_long_after_a_stall_proves_only_a_lower_bound() {
     let node = &mut world.node;
     let cx = call::NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
     assert!(node.calls[0].carries_audio());
-    node.calls[0].note_stall(&cx, world.now, stalled.mono);
+    node.calls[0].pause_billing_after_node_stall(&cx, world.now, stalled.mono);
     assert!(!node.calls[0].carries_audio());
     world.act(CALLEE, testkit::Agent::hang_up);
     // With `bye`, the row would overrule that of a node which carried the call during the stall.

@@ -43,12 +43,12 @@ impl Node {
                 call.prepare_to_leave_node(node, is_running);
             }
             if self.policy.takes_over_tentatively {
-                call.mark_tentative();
+                call.mark_takeover_tentative();
             }
             if self.policy.postpones_takeovers {
-                call.mark_postponed(now.mono);
+                call.mark_takeover_postponed(now.mono);
             }
-            call.adopt_audio(now, None);
+            call.start_audio_gap_tracking_on_takeover(now, None);
             call.take_over(&cx, now, silent_for);
             self.calls.push(call);
         }

@@ -1,5 +1,5 @@
-//! Ledger, invoices, statements, reports and re-rating agree, whatever changes in the tables between a call, its posting
-//! and the end of its month. `BOOKS_SEEDS` sets the number of generated quarters.
+//! Ledger, invoices, statements, reports and re-rating agree, whatever changes in the tables between a call, its
+//! posting and the end of its month. `BOOKS_SEEDS` sets the number of generated quarters.
 
 mod resellers;
 mod vendors;

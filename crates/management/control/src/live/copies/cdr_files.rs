@@ -74,13 +74,13 @@ impl CdrFilesDataSet {
             Some(own) => own,
             none @ None => {
                 let opening = Arc::clone(local);
-                let name = blocking(move || opening.mirrors.own_series(&opening.name)).await?;
+                let name = blocking(move || opening.mirrors.load_or_create_own_series_name(&opening.name)).await?;
                 local.change_inventory(|inventory| inventory.series.clone_from(&name));
                 none.insert(CdrFileSeries { name, folder: local.parts.cdr.csv_directory(), ..CdrFileSeries::default() })
             }
         };
         own.repair(round, audit).await?;
-        local.parts.cdr.note_mirrored(&own.name, &own.copied).map_err(io::Error::other)?;
+        local.parts.cdr.note_csv_files_mirrored(&own.name, &own.copied).map_err(io::Error::other)?;
         if !own.waiting.is_empty() || own.target.is_none() && own.files > 0 {
             return Ok(());
         }
@@ -140,7 +140,12 @@ impl ReplicatedDataSet for CdrFilesDataSet {
     const KIND: &'static str = "cdr_files";
 
     fn open(control: &Control) -> Self {
-        Self { new_files: control.parts.cdr.new_files(), own: None, inherited: BTreeMap::new(), warned: None }
+        Self {
+            new_files: control.parts.cdr.subscribe_to_new_csv_files(),
+            own: None,
+            inherited: BTreeMap::new(),
+            warned: None,
+        }
     }
 
     fn expiry(control: &Arc<Control>) -> Option<ServiceSpec> {

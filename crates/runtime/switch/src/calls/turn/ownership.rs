@@ -31,7 +31,7 @@ impl CallTurn<'_> {
         let silent = now.mono.since(alive);
         self.count_move_in_trunk_metrics(true);
         self.calls.contexts.with_context(|cx| self.call.take_over(cx, now, silent));
-        self.calls.takeover.start_audio_watch();
+        self.calls.takeover.mark_audio_watch_due();
         self.execute_pending_effects(now);
     }
 
@@ -48,7 +48,7 @@ impl CallTurn<'_> {
 
     /// Applies an input to the call's ownership, and executes the action. Returns that action.
     #[allow(clippy::wildcard_enum_match_arm, reason = "the other actions belong to calls that do not run here")]
-    pub(super) fn apply_ownership(&mut self, now: Now, input: Input) -> Option<Action> {
+    pub(super) fn apply_ownership_input(&mut self, now: Now, input: Input) -> Option<Action> {
         let CallStanding { mut state, lease } = CallStanding::of_slot(self.calls, self.slot, now.mono);
         let was_handed_over = state == State::HandedOver;
         let action = state.handle(input, lease);
@@ -60,8 +60,8 @@ impl CallTurn<'_> {
             Some(Action::EndCall) => self.feed_input(now, ::call::Input::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE }),
             Some(Action::Resume) => self.resume_call(now, was_handed_over),
             Some(Action::Cede) => self.cede_call(now),
-            Some(Action::GiveBack) => self.give_call_back(),
-            Some(Action::WatchHandover) => self.watch_handover(now),
+            Some(Action::GiveBack) => self.return_call_to_former_node(),
+            Some(Action::WatchHandover) => self.start_handover_overlap(now),
             Some(Action::Leave) => self.finish_handover(now),
             _ => {}
         }
@@ -69,17 +69,17 @@ impl CallTurn<'_> {
     }
 
     /// Applies what has happened since the call's last input, and returns what the call may do now.
-    pub(super) fn follow_cluster(&mut self, now: Now) -> Permission {
+    pub(super) fn refresh_ownership_and_permission(&mut self, now: Now) -> Permission {
         let standing = CallStanding::of_slot(self.calls, self.slot, now.mono);
         if standing.state == State::Owner {
-            return standing.permission();
+            return standing.send_permission();
         }
         self.slot.set_ownership(standing.state);
         if self.calls.cluster.is_isolated() {
-            self.apply_ownership(now, Input::Isolated);
+            self.apply_ownership_input(now, Input::Isolated);
         }
         if now.mono >= self.data.carries_until {
-            self.apply_ownership(now, Input::OverlapOver);
+            self.apply_ownership_input(now, Input::OverlapOver);
         }
         self.send_permission(now)
     }
@@ -90,19 +90,19 @@ impl CallTurn<'_> {
             return;
         }
         if self.call.is_ended_by_party() {
-            self.apply_ownership(now, Input::PartyHungUp);
+            self.apply_ownership_input(now, Input::PartyHungUp);
         }
-        if self.call.is_superseded() {
-            self.apply_ownership(now, Input::Superseded);
+        if self.call.is_taken_over_by_other_node() {
+            self.apply_ownership_input(now, Input::Superseded);
         }
     }
 
     /// Commits a tentative takeover once its parties have moved or its call has ended, and stores its rows.
-    pub(super) fn commit_if_settled(&mut self, now: Now) {
+    pub(super) fn commit_takeover_if_settled(&mut self, now: Now) {
         if self.call.tentative_outcome() != TentativeOutcome::Committed {
             return;
         }
-        self.apply_ownership(now, Input::Committed);
+        self.apply_ownership_input(now, Input::Committed);
         for row in self.data.tentative.take().into_iter().flat_map(|tentative| tentative.rows) {
             if let Some(effect) = self.store_before_effect(now, Effect::Record(row)) {
                 self.perform_effect(now, effect);
@@ -114,26 +114,26 @@ impl CallTurn<'_> {
         match message {
             OwnershipMessage::Location { incarnation, .. } if incarnation != self.calls.cluster.incarnation() => {}
             OwnershipMessage::Location { input: Input::TakenElsewhere, .. } if self.call.carries_audio() => {
-                self.apply_ownership(now, Input::TakenWhileAudible);
+                self.apply_ownership_input(now, Input::TakenWhileAudible);
             }
             OwnershipMessage::Input(input) | OwnershipMessage::Location { input, .. } => {
-                self.apply_ownership(now, input);
+                self.apply_ownership_input(now, input);
             }
-            OwnershipMessage::Drain { input, reply } => self.on_drain(now, input, reply),
+            OwnershipMessage::Drain { input, reply } => self.try_hand_over_for_drain(now, input, reply),
         }
     }
 
-    fn on_drain(&mut self, now: Now, mut input: Input, reply: RpcReplyPort<Option<Bytes>>) {
+    fn try_hand_over_for_drain(&mut self, now: Now, mut input: Input, reply: RpcReplyPort<Option<Bytes>>) {
         let cluster = &self.calls.cluster;
-        if cluster.reachability.must_keep_call(self.call, &self.calls.contexts.locals) {
+        if cluster.reachability.would_drain_lose_call_audio(self.call, &self.calls.contexts.locals) {
             input = Input::PartyMissing;
         }
         // Without an uplink, pending transactions cannot finish here, so the call moves as after a crash.
-        let is_stranded = cluster.has_lost_uplink() && self.call.snapshot(now).is_some();
-        let has_no_effect = self.slot.held_until().is_none() && self.data.held_effect.is_none();
+        let is_stranded = cluster.has_lost_uplink() && self.call.build_unencoded_checkpoint(now).is_some();
+        let has_no_effect = self.slot.effects_held_until().is_none() && self.data.held_effect.is_none();
         let is_idle = has_no_effect && (self.call.is_ready_to_move() || is_stranded);
         let may_apply = is_idle || input == Input::PartyMissing;
-        if !may_apply || self.apply_ownership(now, input) != Some(Action::HandOver) {
+        if !may_apply || self.apply_ownership_input(now, input) != Some(Action::HandOver) {
             // The drain may have ended.
             let _ = reply.send(None);
             return;
@@ -142,32 +142,32 @@ impl CallTurn<'_> {
         let mut leaving = self.call.clone();
         leaving.prepare_to_leave_node(self.calls.cluster.own_node_id(), true);
         if reply.send(Some(Bytes::from(leaving.checkpoint(now)))).is_err() {
-            self.apply_ownership(now, Input::OfferRefused);
+            self.apply_ownership_input(now, Input::OfferRefused);
         }
     }
 
     fn resume_call(&mut self, now: Now, was_handed_over: bool) {
         let incarnation = self.calls.cluster.incarnation();
         self.slot.with_replica_tracker(|replica| replica.assign_to_incarnation(incarnation));
-        self.calls.contexts.with_context(|cx| self.call.resume_after_takeover(cx, now, was_handed_over));
+        self.calls.contexts.with_context(|cx| self.call.resume_after_attempted_takeover(cx, now, was_handed_over));
         metrics::counter!("tandem_calls_resumed_total").increment(1);
         self.write_checkpoint(now, CheckpointKind::SessionChanged);
     }
 
-    fn watch_handover(&mut self, now: Now) {
+    fn start_handover_overlap(&mut self, now: Now) {
         self.data.carries_until = now.mono + HANDOVER_MEDIA_OVERLAP;
         self.calls.replication.release_replicas(self.calls, self.id, &**self.slot);
-        self.calls.takeover.start_reclaim();
+        self.calls.takeover.mark_reclaim_due();
         if !self.call.can_be_given_back() {
-            self.stop_media_services();
+            self.stop_media_forks_and_conference();
         }
         // A party may have ended the call here during the move.
-        self.announce_hangup();
+        self.notify_nodes_if_party_hung_up();
     }
 
     fn finish_handover(&mut self, now: Now) {
         self.data.carries_until = self.data.carries_until.max(now.mono + HANDOVER_FINAL_MEDIA_OVERLAP);
-        self.stop_media_services();
+        self.stop_media_forks_and_conference();
         if self.call.is_answered() {
             check_stored(self.calls.effects.records.discard_open_rows(self.id));
         } else {
@@ -179,7 +179,7 @@ impl CallTurn<'_> {
 
     /// A recorder must not get this node's streams besides those of the new owner. Nor must a participant hear itself
     /// through its former place in a room.
-    fn stop_media_services(&self) {
+    fn stop_media_forks_and_conference(&self) {
         let Some(session) = self.slot.relay_session() else { return };
         let relay = &self.calls.effects.media.relay;
         relay.close_forks(session);
@@ -189,7 +189,7 @@ impl CallTurn<'_> {
     }
 
     /// Leaves the call and its CDR to its former node, and goes back to waiting for that node.
-    fn give_call_back(&mut self) {
+    fn return_call_to_former_node(&mut self) {
         self.is_over = true;
         self.count_move_in_trunk_metrics(false);
         if let Some(tentative) = self.data.tentative.take() {
@@ -209,16 +209,16 @@ impl CallTurn<'_> {
         self.calls.directory.remove(self.id);
         self.calls.effects.records.abandon_call(self.id);
         metrics::counter!("tandem_calls_abandoned_total").increment(1);
-        self.announce_hangup();
+        self.notify_nodes_if_party_hung_up();
     }
 
     /// Drops a call that another node took over while this node was fenced (excluded from the cluster). The BYEs and
     /// other messages that would end the call are stored, to be sent to any party that the other node does not reach.
     fn cede_call(&mut self, now: Now) {
-        self.calls.contexts.with_context(|cx| self.call.stop_billing(cx, now));
+        self.calls.contexts.with_context(|cx| self.call.stop_billing_at_last_audio(cx, now));
         let mut unsent = Vec::from_iter(self.data.held_effect.take().map(|effect| *effect));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
-        self.store_rows_as_observations(&unsent);
+        self.store_cdr_rows_without_finalising(&unsent);
         for effect in &unsent {
             if let Effect::Event(event) = effect {
                 self.calls.effects.trunks.count_call_event(event);
@@ -234,10 +234,10 @@ impl CallTurn<'_> {
 
     /// Lets the relay session outlive the call, because a slow party follows the new owner only seconds later.
     fn relay_until_parties_have_moved(&self) {
-        if !self.call.is_plainly_relayed() || !self.call.is_answered() {
+        if !self.call.is_relayed_without_media_services() || !self.call.is_answered() {
             return;
         }
-        self.stop_media_services();
+        self.stop_media_forks_and_conference();
         let Some(session) = self.slot.take_relay_session() else { return };
         let effects = Arc::clone(&self.calls.effects);
         supervise::spawn(async move {
@@ -249,7 +249,7 @@ impl CallTurn<'_> {
     /// Notifies the other nodes if a party has hung up here, because a node that took the call over cannot know that.
     /// Other endings, such as a media timeout, are not reported: they may only mean that the parties have moved to that
     /// node.
-    pub(super) fn announce_hangup(&self) {
+    pub(super) fn notify_nodes_if_party_hung_up(&self) {
         if self.call.is_ended_by_party() {
             self.calls.takeover.announce_hangup(self.id, true);
         }
@@ -257,8 +257,8 @@ impl CallTurn<'_> {
 
     /// Keeps a 487 that another node's takeover may have caused, and returns any other message. Passing it on would
     /// fail the call that the other node is connecting.
-    pub(super) fn hold_cancellation(&mut self, now: Now, message: Message, flow: Flow) -> Option<Message> {
-        if !self.call.is_cancelled_elsewhere(&message) || self.send_permission(now) == Permission::Free {
+    pub(super) fn hold_487_if_owner_uncertain(&mut self, now: Now, message: Message, flow: Flow) -> Option<Message> {
+        if !self.call.is_cancelled_by_other_node(&message) || self.send_permission(now) == Permission::Free {
             return Some(message);
         }
         if let Some(session) = self.slot.relay_session() {
@@ -272,16 +272,16 @@ impl CallTurn<'_> {
     }
 
     /// Suspends the timers of a call with such a 487 until it is known to be this node's. Returns whether it did.
-    pub(super) fn awaits_owner(&mut self, now: Now, message: &CallMessage) -> bool {
+    pub(super) fn defer_timer_while_487_held(&mut self, now: Now, message: &CallMessage) -> bool {
         let Some(held) = self.data.held_cancellation.take_if(|_| matches!(message, CallMessage::Timer)) else {
             return false;
         };
-        if self.send_permission(now) == Permission::Free || self.call.is_set_up() {
+        if self.send_permission(now) == Permission::Free || self.call.is_answered_or_ended() {
             self.feed_input(now, ::call::Input::Message { message: held.response, flow: held.flow });
             return false;
         }
         if now.mono >= held.until {
-            self.apply_ownership(now, Input::OwnerUnknown);
+            self.apply_ownership_input(now, Input::OwnerUnknown);
         }
         if !self.is_over {
             self.data.held_cancellation = Some(held);
@@ -290,17 +290,17 @@ impl CallTurn<'_> {
         true
     }
 
-    pub(super) fn note_stall(&mut self, now: Now) {
+    pub(super) fn report_node_stall_to_call(&mut self, now: Now) {
         if let Some(began) = self.calls.stall.recent_start(now.mono)
             && self.is_live()
         {
-            self.calls.contexts.with_context(|cx| self.call.note_stall(cx, now, began));
-            self.store_row_revisions(now);
-            self.calls.takeover.start_audio_watch();
+            self.calls.contexts.with_context(|cx| self.call.pause_billing_after_node_stall(cx, now, began));
+            self.store_cdr_row_revisions(now);
+            self.calls.takeover.mark_audio_watch_due();
         }
     }
 
-    pub(super) fn watch_audio(&mut self, now: Now, quiet: [Option<Duration>; 2]) {
+    pub(super) fn report_audio_silence_to_call(&mut self, now: Now, quiet: [Option<Duration>; 2]) {
         let permission = self.send_permission(now);
         let node = if permission == Permission::Free {
             self.calls.takeover.connectivity(now.mono)
@@ -309,15 +309,15 @@ impl CallTurn<'_> {
         };
         // Right after a stall, the relay reads packets that have waited in its sockets.
         if permission != Permission::Mute || self.calls.stall.recent_start(now.mono).is_none() {
-            self.calls.contexts.with_context(|cx| self.call.watch_audio(cx, now, quiet, node));
-            self.store_row_revisions(now);
+            self.calls.contexts.with_context(|cx| self.call.on_silence_report(cx, now, quiet, node));
+            self.store_cdr_row_revisions(now);
         }
     }
 
     /// Stores where the billed time stops, even while the call may not send. Otherwise a crash would bill the wait.
-    fn store_row_revisions(&mut self, now: Now) {
+    fn store_cdr_row_revisions(&mut self, now: Now) {
         while self.is_live()
-            && let Some(revision) = self.call.poll_row_revision()
+            && let Some(revision) = self.call.poll_cdr_revision()
         {
             self.perform_effect(now, revision);
         }

@@ -31,46 +31,46 @@ impl CallTurn<'_> {
             return None;
         }
         if let Effect::Record(record @ CdrOperation::Open(row)) = &effect
-            && self.store_teardown(now, Some(row))
+            && self.store_teardown_record(now, Some(row))
         {
             self.calls.effects.apply_cdr_operation((self.slot, &mut self.data.trace), now, record);
             return None;
         }
         if matches!(effect, Effect::Checkpoint(CheckpointKind::Inviting)) && self.call.has_queued_dial() {
             // If the checkpoint is lost, the INVITE leaves after a timeout, by when the disk has synced this copy.
-            self.data.has_stored_dial = self.store_teardown(now, None);
+            self.data.has_stored_dial = self.store_teardown_record(now, None);
         } else if effect.sends_initial_invite() {
             if !std::mem::take(&mut self.data.has_stored_dial) {
-                self.store_teardown(now, None);
+                self.store_teardown_record(now, None);
             }
         } else if matches!(effect, Effect::Checkpoint(CheckpointKind::SessionChanged)) {
-            self.store_teardown(now, None);
+            self.store_teardown_record(now, None);
         }
         self.hold_100_trying(now, effect)
     }
 
     /// Stores what the next process needs to end the call, in one write with the call's `answered` CDR row or else a
     /// provisional one. Returns `false` if the call has ended.
-    pub(super) fn store_teardown(&self, now: Now, answered: Option<&CdrRow>) -> bool {
+    pub(super) fn store_teardown_record(&self, now: Now, answered: Option<&CdrRow>) -> bool {
         let Some(teardown) = self.call.serialise_teardown(now) else { return false };
-        let unanswered = self.calls.contexts.with_context(|cx| self.call.unanswered_row(cx, now));
+        let unanswered = self.calls.contexts.with_context(|cx| self.call.provisional_unanswered_cdr_row(cx, now));
         check_stored(self.calls.effects.records.put_teardown(self.id, teardown, answered.or(unanswered.as_ref())));
         true
     }
 
     /// Stores a finished CDR row. The final row of a replicated call is not finalised until no standby can take the
     /// call over.
-    pub(super) fn close_row(&mut self, now: Now, row: Box<CdrRow>) {
+    pub(super) fn store_finished_cdr_row(&mut self, now: Now, row: Box<CdrRow>) {
         for attempt in self.call.chargeable_abandoned_attempts() {
             self.data.keeps_credit = true;
-            self.slot.with_reservations(|reservations| reservations.keep_after_close(attempt));
+            self.slot.with_reservations(|reservations| reservations.keep_for_late_answer(attempt));
         }
         if row.is_final
             && row.takeovers > 0
             && &*row.reason == ::call::record::CDR_REASON_ENDED_WHILE_DOWN
             && (self.data.has_unasked_owner || self.may_have_ended_elsewhere(&row))
         {
-            check_stored(self.calls.effects.records.hold_row(&row));
+            check_stored(self.calls.effects.records.store_provisional_row(&row));
             self.calls.effects.records.abandon_call(self.id);
             return self.calls.effects.apply_cdr_operation(
                 (self.slot, &mut self.data.trace),
@@ -97,12 +97,12 @@ impl CallTurn<'_> {
     }
 
     /// Stores the rows among the effects of a call that this node gives up, as its observations.
-    pub(super) fn store_rows_as_observations(&self, effects: &[Effect]) {
+    pub(super) fn store_cdr_rows_without_finalising(&self, effects: &[Effect]) {
         let records = &self.calls.effects.records;
         for effect in effects {
             if let Effect::Record(record) = effect {
                 check_stored(if let CdrOperation::Close(row) = record {
-                    records.hold_row(row)
+                    records.store_provisional_row(row)
                 } else {
                     records.store_cdr(record)
                 });
@@ -113,7 +113,7 @@ impl CallTurn<'_> {
     /// Stores a finished CDR row until it is known which node writes it. If a party has ended the call, the other nodes
     /// are notified at once, because this node may fail before that is decided.
     pub(super) fn hold_row_until_owner_is_known(&mut self, row: CdrRow) {
-        if let Err(error) = self.calls.effects.records.hold_row(&row) {
+        if let Err(error) = self.calls.effects.records.store_provisional_row(&row) {
             tracing::error!(%error, "call: failed to store the call's end time");
         }
         if row.is_final && self.call.is_ended_by_party() {
@@ -141,7 +141,7 @@ impl CallTurn<'_> {
         // The 100 Trying waits for the first checkpoint, whatever its occasion.
         let point = if self.data.held_trying.is_some() { CheckpointKind::Inviting } else { point };
         let replication = &self.calls.replication;
-        let has_backup = replication.has_standby(self.id) && !self.is_in_doubt();
+        let has_backup = replication.has_standby(self.id) && !self.may_have_been_taken_over();
         // So does the first 18x. A dialog that the standby lacks then proves that this node has outlived their link.
         let opens_dialog = has_backup
             && self.call.caller_has_dialog()
@@ -156,7 +156,7 @@ impl CallTurn<'_> {
             self.own_snapshot_since = (!point.is_soon_superseded()).then_some(now.mono);
             return replication.note_unreplicated_change(&**self.slot, point, now);
         }
-        let Some(state) = self.call.snapshot(now) else {
+        let Some(state) = self.call.build_unencoded_checkpoint(now) else {
             self.own_snapshot_since = None;
             self.slot.set_panic_recovery_state(CallPanicRecoveryState::Nothing);
             return replication.release_replicas(self.calls, self.id, &**self.slot);

@@ -41,13 +41,13 @@ impl CallTurn<'_> {
     }
 
     /// Sends a 100 that no other message has followed, or stores the call so that it can be sent.
-    pub(super) fn release_100_trying(&mut self, now: Now) {
+    pub(super) fn send_held_100_trying_when_safe(&mut self, now: Now) {
         if self.is_over {
             return;
         }
         let Some(due) = self.deadline_for_100_trying() else { return };
         if self.is_standalone() {
-            self.store_teardown(now, None);
+            self.store_teardown_record(now, None);
         } else if self.slot.invite_before_first_checkpoint().is_some() {
             if now.mono < due {
                 return;
@@ -60,18 +60,18 @@ impl CallTurn<'_> {
                 }
                 return;
             }
-            self.store_teardown(now, None);
+            self.store_teardown_record(now, None);
             self.write_checkpoint(now, CheckpointKind::Inviting);
         }
-        if self.slot.held_until().is_none() {
+        if self.slot.effects_held_until().is_none() {
             self.send_100_trying(now);
         }
     }
 
-    /// When [`Self::release_100_trying`] must run, unless the call is already waiting for its standby.
+    /// When [`Self::send_held_100_trying_when_safe`] must run, unless the call is already waiting for its standby.
     pub(super) fn deadline_for_100_trying(&self) -> Option<Instant> {
         let trying = self.data.held_trying.as_ref()?;
-        if self.slot.held_until().is_none() { Some(trying.due) } else { None }
+        if self.slot.effects_held_until().is_none() { Some(trying.due) } else { None }
     }
 
     fn send_100_trying(&mut self, now: Now) {

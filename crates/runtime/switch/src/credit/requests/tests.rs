@@ -76,7 +76,7 @@ async fn deleting_an_account_ends_its_pending_credit_request() {
     let entering = fixture.credit.submit_pending_requests().expect("there is something to enter");
     let entered = entering.task.await.expect("it ends");
     assert!(entered.is_ok(), "{entered:?}");
-    fixture.credit.on_requests_submitted(&entering.requests, entered);
+    fixture.credit.on_ledger_submission_result(&entering.requests, entered);
     assert_eq!(*heard.lock(), Some(true), "an account that is not there is held to nothing");
     assert!(
         fixture.credit.run_timers().is_none() && fixture.credit.submit_pending_requests().is_none(),
@@ -89,7 +89,7 @@ async fn many_credit_requests_are_proposed_in_consecutive_batches() {
     const REQUESTS: u64 = 10_000;
     let fixture = Fixture::open().await;
     let wallet = fixture.acme();
-    let run = fixture.credit.node_run().expect("it is a member");
+    let run = fixture.credit.ledger_process_id().expect("it is a member");
     let request = |sequence| CreditRequest {
         run,
         sequence,

@@ -48,7 +48,7 @@ impl WireFormat for RegistrationMeshMessage {
     }
 
     fn after_postcard(self) -> Self {
-        if let Self::Copy(copies) = self { Self::Copy(copies.with_grants_in_rows()) } else { self }
+        if let Self::Copy(copies) = self { Self::Copy(copies.with_credential_hashes_in_rows()) } else { self }
     }
 }
 
@@ -79,7 +79,7 @@ impl WireFormat for AorReplicas {
     }
 
     fn after_postcard(self) -> Self {
-        self.with_grants_in_rows()
+        self.with_credential_hashes_in_rows()
     }
 }
 

@@ -44,7 +44,7 @@ impl Takeover {
         let watch_links = async {
             let mut reports = LinkedCallReports::default();
             loop {
-                self.check_conversations(former, &mut reports).await;
+                self.advance_postponed_linked_calls(former, &mut reports).await;
                 tokio::time::sleep(LINKED_CALL_POLL_INTERVAL).await;
             }
         };
@@ -87,7 +87,7 @@ impl Takeover {
         let liveness = self.cluster.replicated_state().member(former.node).map(|member| member.liveness);
         match liveness {
             None => calls.into_iter().for_each(|id| self.apply_former_node_report(id, FormerNodeReport::default())),
-            Some(Liveness::Up | Liveness::Draining) => self.ask_returned_node(former, &calls).await,
+            Some(Liveness::Up | Liveness::Draining) => self.reconcile_calls_with_returned_node(former, &calls).await,
             Some(Liveness::Fenced) => {
                 let now = supervise::now().mono;
                 *down_since = if self.is_node_down(former.node) { down_since.or(Some(now)) } else { None };
@@ -102,7 +102,7 @@ impl Takeover {
         }
     }
 
-    async fn ask_returned_node(self: &Arc<Self>, former: NodeIncarnation, calls: &[CallId]) {
+    async fn reconcile_calls_with_returned_node(self: &Arc<Self>, former: NodeIncarnation, calls: &[CallId]) {
         for calls in calls.chunks(CALLS_PER_TAKEOVER_QUERY) {
             let Some(claims) = self.ask_for_claims(former.node, calls).await else { return };
             for (index, id) in calls.iter().enumerate() {
@@ -123,7 +123,11 @@ impl Takeover {
     }
 
     /// Moves the linked calls whose conversations no longer wait.
-    async fn check_conversations(self: &Arc<Self>, former: NodeIncarnation, reports: &mut LinkedCallReports) {
+    async fn advance_postponed_linked_calls(
+        self: &Arc<Self>,
+        former: NodeIncarnation,
+        reports: &mut LinkedCallReports,
+    ) {
         let mut own = Vec::new();
         for (id, call) in &self.postponed.0.lock().calls {
             if call.origin.former == former && call.state() == State::Searching {

@@ -61,7 +61,7 @@ impl HeldRequest {
 
 impl PostponedCall {
     /// Notes that the missing parties for which `is_party` holds are reachable over `flow`.
-    fn note_reached(&mut self, flow: Flow, is_party: impl Fn(&MissingParty) -> bool) {
+    fn mark_parties_reachable(&mut self, flow: Flow, is_party: impl Fn(&MissingParty) -> bool) {
         let found = self.missing.extract_if(.., |party| is_party(party));
         self.reached.extend(found.map(|party| ReachedParty { former: party.flow, current: flow }));
     }
@@ -71,7 +71,7 @@ impl Takeover {
     /// Handles an in-dialog request for a call that may be postponed. Returns `false` if it is left to another node.
     ///
     /// A BYE ends the call on any node. Another request only shows that its sender reaches this one.
-    pub(crate) fn on_postponed_request(self: &Arc<Self>, id: CallId, bytes: &[u8], flow: Flow) -> bool {
+    pub(crate) fn handle_request_for_postponed_call(self: &Arc<Self>, id: CallId, bytes: &[u8], flow: Flow) -> bool {
         let mut table = self.postponed.0.lock();
         let Some(call) = table.calls.get_mut(&id) else { return false };
         let Ok(request) = Message::parse(Bytes::copy_from_slice(bytes)) else { return false };
@@ -85,7 +85,7 @@ impl Takeover {
         if !is_handled {
             return false;
         }
-        call.note_reached(flow, |party| *party.call_id == *request.call_id());
+        call.mark_parties_reachable(flow, |party| *party.call_id == *request.call_id());
         let is_held = call.requests.iter().any(|held| **held.request.bytes() == *bytes);
         if !is_held && (is_bye || call.requests.len() < MAX_HELD_REQUESTS_PER_CALL) {
             call.requests.push(HeldRequest { request, flow, since: supervise::now().mono });
@@ -93,7 +93,7 @@ impl Takeover {
         if is_bye {
             return self.apply_input_under_lock(&mut table, id, Input::PartyHungUp);
         }
-        self.report_if_all_found(&mut table, id);
+        self.advance_if_all_parties_found(&mut table, id);
         true
     }
 
@@ -116,7 +116,7 @@ impl Takeover {
     }
 
     /// A linked call waits for its whole conversation instead.
-    pub(super) fn report_if_all_found(self: &Arc<Self>, table: &mut PostponedTable, id: CallId) {
+    pub(super) fn advance_if_all_parties_found(self: &Arc<Self>, table: &mut PostponedTable, id: CallId) {
         if table.calls.get(&id).is_some_and(|call| call.missing.is_empty() && call.links.is_empty()) {
             self.apply_input_under_lock(table, id, Input::PartiesFound);
         }
@@ -133,13 +133,18 @@ impl Takeover {
         let delay = PARTY_PROBE_STAGGER * u32::try_from(searches.calls.len()).unwrap_or(u32::MAX);
         let calls = searches.calls.entry(party.flow).or_default();
         if calls.is_empty() {
-            supervise::spawn(Arc::clone(self).find_party(former, party, delay));
+            supervise::spawn(Arc::clone(self).run_party_search(former, party, delay));
         }
         calls.push(id);
     }
 
     /// Searches for a party after `delay`, and goes on with the calls that wait only for it.
-    async fn find_party(self: Arc<Self>, former: NodeIncarnation, party: PartyToReachOnTakeover, delay: Duration) {
+    async fn run_party_search(
+        self: Arc<Self>,
+        former: NodeIncarnation,
+        party: PartyToReachOnTakeover,
+        delay: Duration,
+    ) {
         let began = supervise::now().mono;
         let is_wanted = || {
             supervise::now().mono.since(began) < TAKEOVER_PARTY_SEARCH_TIMEOUT
@@ -166,9 +171,9 @@ impl Takeover {
             {
                 let mut table = self.postponed.0.lock();
                 if let Some(call) = table.calls.get_mut(&id) {
-                    call.note_reached(flow, |missing| missing.flow == party.flow);
+                    call.mark_parties_reachable(flow, |missing| missing.flow == party.flow);
                     is_asked = call.facts.needs_asking(supervise::now().mono);
-                    self.report_if_all_found(&mut table, id);
+                    self.advance_if_all_parties_found(&mut table, id);
                 }
             }
             // The pacer spreads the re-INVITEs, but not the requests before them.
@@ -179,7 +184,7 @@ impl Takeover {
     }
 
     /// Executes [`ownership::Action::AskParties`].
-    pub(super) fn ask_parties(self: &Arc<Self>, id: CallId, call: &PostponedCall) {
+    pub(super) fn ask_parties_if_still_in_call(self: &Arc<Self>, id: CallId, call: &PostponedCall) {
         // A party that sends a request has the call.
         let needs_asking = call.requests.is_empty() && call.facts.needs_asking(supervise::now().mono);
         let question = needs_asking.then(|| (call.origin.clone(), call.reached.clone()));
@@ -192,12 +197,12 @@ impl Takeover {
             }
             if have_left {
                 tracing::info!(call = %id, "takeover: a call has ended or gone on at a fenced node; its CDR waits for that node");
-                takeover.apply_to_postponed(id, Input::PartiesLeft);
+                takeover.apply_input_to_postponed_call(id, Input::PartiesLeft);
             } else {
-                takeover.apply_to_postponed(id, Input::PartiesPresent);
+                takeover.apply_input_to_postponed_call(id, Input::PartiesPresent);
                 let is_down = takeover.postponed.0.lock().calls.get(&id).map(|call| call.origin.former.node);
                 let is_down = is_down.is_some_and(|node| takeover.is_node_down(node));
-                takeover.apply_to_postponed(id, if is_down { Input::FormerGone } else { Input::Leased });
+                takeover.apply_input_to_postponed_call(id, if is_down { Input::FormerGone } else { Input::Leased });
             }
         });
     }
@@ -208,7 +213,7 @@ impl Takeover {
         if call.is_answered() {
             return self.lease() == Lease::Held && self.have_parties_left(&mut call, reached).await;
         }
-        let is_running = self.silent_nodes.is_running(origin.former.node) == Some(true);
+        let is_running = self.silent_nodes.is_node_running(origin.former.node) == Some(true);
         // Its node may still dial or refuse it, or may have served it to its end while another node waited. A caller
         // without a dialog cannot be asked about either.
         let is_unknown = (call.was_waiting_to_dial() || origin.was_postponed_elsewhere) && !call.caller_has_dialog();

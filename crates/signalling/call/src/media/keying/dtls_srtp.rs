@@ -37,7 +37,7 @@ impl MediaSecurity {
 
     /// Whether a DTLS handshake has produced keys for a side. They stay valid if its audio moves to another stream of
     /// the call.
-    fn has_keys(&self, side: MediaSide) -> bool {
+    fn has_dtls_keys(&self, side: MediaSide) -> bool {
         self.dtls_keys.iter().any(|shaken| shaken.side == side)
     }
 
@@ -61,7 +61,7 @@ impl MediaSecurity {
             None => "UDP/TLS/RTP/SAVPF",
         };
         let ours = ours.filter(handshake::uses_dtls_srtp);
-        let has_keys = self.has_keys(to);
+        let has_keys = self.has_dtls_keys(to);
         let mut streams: StreamKeyings = offer.medias().map(|_| None).collect();
         let is_webrtc = theirs.map_or(key_exchange.is_web, |theirs| handshake::is_webrtc(&theirs));
         let is_taken = |(index, stream): &(usize, Stream<'_>)| {
@@ -106,7 +106,7 @@ impl MediaSecurity {
             }
             let before = [sent, received].map(|session| session.and_then(handshake::dtls_audio_stream));
             let before = before.each_ref().map(Option::as_ref);
-            let has_keys = self.has_keys(from);
+            let has_keys = self.has_dtls_keys(from);
             let at = ports.get(index)?[from.index()];
             let audio = handshake::answer_keying(&mut self.key_generator, before, has_keys, &offered, at)?;
             if let Some((video, offered)) = handshake::bundled_video_stream(offer)

@@ -124,7 +124,7 @@ pub(super) fn abort_attempt(
     failover: FailoverMode,
 ) -> AttemptProgress {
     core.resources.cancel_egress_request(attempt.number);
-    core.resources.release_egress(&mut core.effects, attempt.number);
+    core.resources.release_egress_channel(&mut core.effects, attempt.number);
     AttemptProgress::Failed(FailedAttempt::new(attempt, failure, reason, failover))
 }
 
@@ -136,7 +136,8 @@ impl DialStage {
         context: &NodeContextWithTime<'_>,
     ) -> Self {
         let attempt = Box::new(attempt);
-        if let Some(request) = lookups::next_request_for_attempt(core, context, attempt.paying_caller(), &attempt.plan)
+        if let Some(request) =
+            lookups::next_request_for_attempt(core, context, attempt.forwarding_or_transferring_caller(), &attempt.plan)
         {
             let id = core.allocate_transaction_number();
             core.effects.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
@@ -212,13 +213,13 @@ impl DialStage {
         refused: ChannelRefusal,
     ) -> AttemptProgress {
         // The credit may be held for a cancelled leg's late answer, which matters less than this attempt.
-        if matches!(refused, ChannelRefusal::Credit) && core.waive_late_answers() {
+        if matches!(refused, ChannelRefusal::Credit) && core.release_credit_for_late_answers() {
             return AttemptProgress::Pending(Self::begin_attempt(attempt, core, context));
         }
         let is_down = matches!(refused, ChannelRefusal::Down);
         let failover = if is_down { FailoverMode::Deferred } else { FailoverMode::ByCause };
         let (mut failure, reason) = failure_of(refused);
-        if attempt.is_customer_full(context, refused) {
+        if attempt.is_called_customer_at_channel_limit(context, refused) {
             failure = AttemptFailure::CustomerFull;
         }
         abort_attempt(core, attempt, failure, reason, failover)
@@ -284,7 +285,7 @@ impl DialStage {
             }
             (Self::Trying(mut outgoing), event) => {
                 let action = if let StateMachineEvent::Lost { about, loss } = event {
-                    outgoing.on_lost(core, context, about.client, loss)
+                    outgoing.on_no_response(core, context, about.client, loss)
                 } else if let StateMachineEvent::Replied(id, reply) = event
                     && let ExternalQueryReply::Woken(hop) = *reply
                 {
@@ -381,7 +382,7 @@ fn follow_adoption(
 
 /// Sends the attempt's INVITE to its first hop. A local party answers at once instead.
 fn send_invite(core: &mut CommonState, context: &NodeContextWithTime<'_>, mut attempt: CallAttempt) -> AttemptProgress {
-    if TakeoverCalleeAdoption::is_due(core, &attempt) {
+    if TakeoverCalleeAdoption::has_untried_former_callee(core, &attempt) {
         return follow_adoption(TakeoverCalleeAdoption::begin_adoption(core, context, attempt), core, context);
     }
     core.effects.push_back(Effect::Checkpoint(CheckpointKind::Inviting));
@@ -477,7 +478,7 @@ fn execute_invite_action(
             let Some(path) =
                 message.as_ref().and_then(|message| fork::confirm_dialog(core, context, &attempt, message))
             else {
-                core.record_unusable_answer(context, &attempt, true);
+                core.write_cdr_for_unusable_2xx(context, &attempt, true);
                 let failure = AttemptFailure::with_cause(status::BAD_GATEWAY, q850::PROTOCOL_ERROR);
                 return abort_attempt(core, *attempt, failure, "answer forms no dialog", FailoverMode::ByCause);
             };

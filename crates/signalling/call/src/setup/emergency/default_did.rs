@@ -8,7 +8,10 @@ use schema::tables::IndexTerm;
 use schema::{CivicPart, Destination, E164, Location, Number};
 
 /// A DID, and its address as far as the tables tell.
-type EmergencyCallbackCandidate<'v> = (&'v Number, Option<&'v Location>);
+struct EmergencyCallbackCandidate<'v> {
+    did: &'v Number,
+    location: Option<&'v Location>,
+}
 
 /// Chooses a DID of the caller's account, with its location if it leads to the caller. `own` is the location of the
 /// calling user or trunk.
@@ -26,13 +29,15 @@ pub(super) fn choose_did<'v>(
         .find(IndexTerm::Account(account))
         .chain(unowned)
         .filter(|did| did.status.is_active() && !did.open_length && distance_to_caller(view, did, &here).is_some())
-        .map(|did| (&**did, did_location(view, did).or(of_account)))
+        .map(|did| EmergencyCallbackCandidate { did, location: did_location(view, did).or(of_account) })
         .collect();
     // A DID's own location may name another user's floor or room.
-    dids.sort_by_cached_key(|(did, _)| (distance_to_caller(view, did, &here), did.location.is_some()));
+    dids.sort_by_cached_key(|EmergencyCallbackCandidate { did, .. }| {
+        (distance_to_caller(view, did, &here), did.location.is_some())
+    });
     // A trusted trunk may be a network, whose DIDs belong to unrelated subscribers.
     let needs_address = dids.len() > 1 && source.trunk().is_some_and(|trunk| trunk.is_trusted());
-    let direct = dids.partition_point(|(did, _)| did.to == here);
+    let direct = dids.partition_point(|EmergencyCallbackCandidate { did, .. }| did.to == here);
     if let Some(number) = first_at(&dids[..direct], own, needs_address) {
         return Some((number, view.number(number).and_then(|did| did.location.as_deref())));
     }
@@ -42,11 +47,14 @@ pub(super) fn choose_did<'v>(
 /// The first DID at the caller's address, or else without any. A caller without an address is taken to be where all the
 /// DIDs are.
 fn first_at(dids: &[EmergencyCallbackCandidate<'_>], caller: Option<&Location>, needs_address: bool) -> Option<E164> {
-    let is_at =
-        |did: &EmergencyCallbackCandidate<'_>, site: &Location| did.1.is_some_and(|at| is_same_building(at, site));
-    let common = dids.first()?.1.filter(|site| dids.iter().all(|did| is_at(did, site)));
+    let is_at = |did: &EmergencyCallbackCandidate<'_>, site: &Location| {
+        did.location.is_some_and(|at| is_same_building(at, site))
+    };
+    let common = dids.first()?.location.filter(|site| dids.iter().all(|did| is_at(did, site)));
     let there = caller.or(common).and_then(|site| dids.iter().find(|did| is_at(did, site)));
-    there.or_else(|| dids.iter().find(|did| did.1.is_none() && !needs_address)).map(|did| did.0.number)
+    there
+        .or_else(|| dids.iter().find(|did| did.location.is_none() && !needs_address))
+        .map(|candidate| candidate.did.number)
 }
 
 /// Ranks how directly a call to `did` reaches the caller, which is `here`; `None` if no person would answer it.

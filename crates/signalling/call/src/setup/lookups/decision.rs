@@ -72,12 +72,12 @@ pub(super) fn store_outcome(
                 let q850 = trunk::cause::q850_of_sip(code).into();
                 return Err(LookupRejection { code, q850, reason: "rejected by a lookup" });
             }
-            match describe_call(context, caller, request.called).accept_decision(row, &reply) {
+            match describe_call(context, caller, request.called).validate_lookup_decision(row, &reply) {
                 Ok(accepted) => {
                     let outcome = format!("answered{}", decision::list_changes(&reply, &accepted));
                     record(caller, &outcome, &format!("answered, {}", decision::describe_decision(&accepted)));
                     caller.findings.get_or_insert_default().decision = Some(Box::new(accepted));
-                    caller.present_decided_number();
+                    caller.apply_caller_id_from_lookup();
                     return Ok(());
                 }
                 Err(failure) => failure,

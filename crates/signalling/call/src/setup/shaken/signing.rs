@@ -124,7 +124,7 @@ impl SigningContext<'_> {
         let mut changes = ShakenHeaderChanges {
             identities: None,
             date: if is_callers && self.invite.has(Name::Date) { None } else { newest },
-            to: self.signed_to_header(core, carried),
+            to: self.to_header_with_signed_number(core, carried),
             record: (!is_callers).then(|| record_of(shaken, carried, orig)),
         };
         if self.policy.sign.is_some()
@@ -149,7 +149,7 @@ impl SigningContext<'_> {
         Some(ShakenHeaderChanges {
             identities: Some(self.with_other_passport_types(identities.to_vec())),
             date: Some(shaken.issued()),
-            to: self.signed_to_header(core, &passports),
+            to: self.to_header_with_signed_number(core, &passports),
             record: Some(record_of(shaken, &passports, orig)),
         })
     }
@@ -157,7 +157,7 @@ impl SigningContext<'_> {
     /// Signs with our key.
     fn sign_with_own_key(&self, core: &mut CommonState) -> Option<ShakenHeaderChanges> {
         let key = self.signing_key(core)?;
-        let attestation = self.supported_attestation().as_str();
+        let attestation = self.justified_attestation().as_str();
         let now = self.context.now.wall;
         // All attempts have the same one, also after a takeover.
         let origid = stir::origid(&format!("{} {}", core.id, self.caller.call_id));
@@ -207,7 +207,7 @@ impl SigningContext<'_> {
     }
 
     /// A To with the number that the call was signed for, if it now has another one.
-    fn signed_to_header(&self, core: &CommonState, passports: &Passports<'_>) -> Option<String> {
+    fn to_header_with_signed_number(&self, core: &CommonState, passports: &Passports<'_>) -> Option<String> {
         let is_signed = |number: &str| passports.shaken_for(&self.sent.orig).any(|shaken| shaken.calls(&[number]));
         // A PBX may find its DID by To.
         let uses_stir = self.policy.sign.is_some() || self.policy.verify != Verification::Off;
@@ -256,7 +256,7 @@ impl SigningContext<'_> {
 
     /// The attestation that the caller's right to its numbers supports (RFC 8588 §4). The callee may be shown either of
     /// them, so A needs both.
-    fn supported_attestation(&self) -> Attestation {
+    fn justified_attestation(&self) -> Attestation {
         let source = &self.caller.source;
         let account = source.account_name();
         let assigned = match source {
