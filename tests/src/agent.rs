@@ -193,6 +193,26 @@ impl Agent {
         });
     }
 
+    /// Leaves re-INVITEs without a response until [`Self::reject_reinvites`].
+    pub fn ignore_reinvites(&self) {
+        self.0.with(|_, calls| calls.reinvite_policy = ReinvitePolicy::Ignore);
+    }
+
+    /// How many re-INVITEs are being ignored.
+    pub fn count_ignored_reinvites(&self) -> usize {
+        self.0.with(|_, calls| calls.ignored_reinvites.len())
+    }
+
+    /// Responds 403 to the ignored re-INVITEs, and to all later ones.
+    pub fn reject_reinvites(&self) {
+        self.0.with(|endpoint, calls| {
+            calls.reinvite_policy = ReinvitePolicy::Reject;
+            for id in std::mem::take(&mut calls.ignored_reinvites) {
+                endpoint.respond(id, 403, "");
+            }
+        });
+    }
+
     fn dialog(&self, call: &str) -> DialogId {
         self.0.with(|_, calls| calls.dialogs.get(call).copied()).unwrap_or_else(|| panic!("no call {call}"))
     }
@@ -220,6 +240,17 @@ struct Calls {
     most: usize,
     /// The number of incoming calls.
     received: usize,
+    reinvite_policy: ReinvitePolicy,
+    /// The dialogs whose re-INVITEs have had no response.
+    ignored_reinvites: Vec<DialogId>,
+}
+
+#[derive(Clone, Copy, Default)]
+enum ReinvitePolicy {
+    #[default]
+    Accept,
+    Ignore,
+    Reject,
 }
 
 impl Script for Calls {
@@ -230,6 +261,13 @@ impl Script for Calls {
     }
 
     fn on_offer(&mut self, endpoint: &mut Endpoint, id: DialogId, request: &Message) {
+        if request.method == "INVITE" && request.to_tag.is_some() {
+            match self.reinvite_policy {
+                ReinvitePolicy::Accept => {}
+                ReinvitePolicy::Ignore => return self.ignored_reinvites.push(id),
+                ReinvitePolicy::Reject => return endpoint.respond(id, 403, ""),
+            }
+        }
         let direction = if request.body().contains(HOLD_ATTRIBUTE) { HOLD_ATTRIBUTE } else { "" };
         let body = if request.method == "INVITE" { silent_sdp(endpoint) + direction } else { String::new() };
         endpoint.respond(id, 200, &body);

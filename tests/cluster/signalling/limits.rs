@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tests::agent::CallResults;
 use tests::cluster::{BETA, CARRIER_PORT, PBX};
-use tests::process::report;
+use tests::process::{report, wait_until};
 use tests::timing::eventually;
 use tests::{Agent, Cluster, Lab};
 
@@ -196,4 +196,35 @@ fn the_channels_of_an_account_are_shared_by_its_trunks_over_three_nodes() {
 #[ignore = "a hundred rounds"]
 fn ten_channels_allow_exactly_ten_of_sixty_calls_a_hundred_times() {
     hold(100, 10);
+}
+
+/// A draining node keeps a call until both parties have moved, which takes 32 s if one ignores its re-INVITE.
+#[test]
+fn call_that_a_drain_is_moving_takes_one_channel() {
+    const MOVING_CALLS: usize = CHANNELS - 1;
+    const MOVE_TIMEOUT: Duration = Duration::from_secs(20);
+    let lab = Lab::shared();
+    let cluster = Cluster::serving(&lab);
+    let partners = Partners::new(&lab);
+    let draining = cluster.member("fra-1");
+    let other = cluster.member("lon-1");
+    assert_eq!(partners.offer(&[draining.sip()], MOVING_CALLS).answered.len(), MOVING_CALLS, "{}", cluster.logs());
+
+    partners.carrier.ignore_reinvites();
+    other.cli(&["cluster", "drain", "fra-1", "--timeout", "0"]);
+    wait_until("other nodes have re-invited the carrier", MOVE_TIMEOUT, || {
+        partners.carrier.count_ignored_reinvites() == MOVING_CALLS
+    });
+    let offered = partners.offer(&[other.sip()], 3);
+    assert_eq!(offered.answered.len(), 1, "one channel is free during the move: {offered:?}\n{}", cluster.logs());
+
+    partners.carrier.reject_reinvites();
+    wait_until("the calls are back, and no other node holds them", MOVE_TIMEOUT, || {
+        let postponed: f64 = cluster.members().iter().map(|it| it.metric("tandem_takeover_waiting", "")).sum();
+        draining.metric("tandem_calls_resumed_total", "") == MOVING_CALLS as f64 && postponed == 0.0
+    });
+    let offered = partners.offer(&[other.sip()], 3);
+    assert!(offered.answered.is_empty(), "the calls that came back count again: {offered:?}\n{}", cluster.logs());
+    partners.clear(&cluster);
+    partners.round(&cluster, "after the calls have ended");
 }

@@ -178,9 +178,10 @@ impl Calls {
     /// The number of active calls, including moved calls whose media is still relayed here.
     #[must_use]
     pub fn active_call_count(&self) -> usize {
-        let in_part = |part| {
-            self.directory.list_partition(part).iter().filter(|(_, call)| call.slot.holds_channel_or_media()).count()
-        };
+        // A call that was handed over has no channels, and may still come back.
+        let is_active = |slot: &CallSlot| slot.holds_channel_or_media() || slot.has_moved_to_other_node();
+        let in_part =
+            |part| self.directory.list_partition(part).iter().filter(|(_, call)| is_active(&call.slot)).count();
         (0..self.directory.partition_count()).map(in_part).sum()
     }
 

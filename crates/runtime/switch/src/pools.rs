@@ -108,8 +108,19 @@ impl CallEffectExecutor {
         }
     }
 
-    /// Acquires the pools' channels of a call taken over from another node.
-    pub(crate) fn adopt_pool_channels(&self, slot: &CallSlot, call: &Call) {
+    /// Releases every channel of a call that may [adopt](Self::adopt_channels) them again.
+    pub(crate) fn release_all_channels(&self, slot: &CallSlot) {
+        for trunk in slot.take_channels() {
+            self.trunks.release_channel(&trunk);
+        }
+    }
+
+    /// Counts the channels of a call that comes from another node in its trunks and pools, even above their limits.
+    pub(crate) fn adopt_channels(&self, slot: &CallSlot, call: &Call) {
+        for trunk in call.trunks_with_channels() {
+            slot.add_channel(&trunk.name);
+            self.trunks.count_channel_without_limit(trunk);
+        }
         for account in call.bursting_accounts() {
             slot.add_channel(&PoolKind::Burst.name_for(account));
         }

@@ -240,7 +240,7 @@ impl Takeover {
             Some(Action::AskParties) => self.ask_parties_if_still_in_call(id, call),
             Some(Action::StandDown) => {
                 self.effects.media.release_port_reservation(id);
-                call.slot.take_channels().iter().for_each(|trunk| self.effects.trunks.release_channel(trunk));
+                self.effects.release_all_channels(&call.slot);
             }
             Some(Action::EndParties) => {
                 self.end_call_without_takeover(*self.restore_postponed(&call.origin), call.facts.alive)

@@ -104,14 +104,9 @@ impl Takeover {
 
     /// Counts the channels of a restored call, even above their limits, unless it holds them already.
     pub(super) fn force_acquire_channels(&self, slot: &CallSlot, call: &Call) {
-        if slot.holds_channel_or_media() {
-            return;
+        if !slot.holds_channel_or_media() {
+            self.effects.adopt_channels(slot, call);
         }
-        for trunk in call.trunks_with_channels() {
-            slot.add_channel(&trunk.name);
-            self.effects.trunks.count_channel_without_limit(trunk);
-        }
-        self.effects.adopt_pool_channels(slot, call);
     }
 
     /// Counts a restored call's channels and credit, replicates it, and queues it for the pacer.

@@ -10,7 +10,7 @@ use ::call::effect::CheckpointKind;
 use ::call::record::CDR_REASON_ENDED_ELSEWHERE;
 use ::call::{Effect, NodeConnectivity, TentativeOutcome};
 use bytes::Bytes;
-use ownership::{Action, Input, Permission, State};
+use ownership::{Action, Input, Lease, Permission, State};
 use primitives::clock::{Instant, Now};
 use ractor::RpcReplyPort;
 use sip::{Flow, Message};
@@ -55,7 +55,7 @@ impl CallTurn<'_> {
         if action.is_some() {
             tracing::debug!(?input, ?lease, ?state, ?action, "takeover: the call's ownership calls for an action");
         }
-        self.slot.set_ownership(state);
+        self.store_ownership(state, lease);
         match action {
             Some(Action::EndCall) => self.feed_input(now, ::call::Input::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE }),
             Some(Action::Resume) => self.resume_call(now, was_handed_over),
@@ -68,13 +68,25 @@ impl CallTurn<'_> {
         action
     }
 
+    /// Stores the call's ownership. The successor counts the channels of a call that has left, so this node gives them
+    /// up until the call comes back. Counted twice, they would make a drain refuse calls that are within their limits.
+    fn store_ownership(&self, state: State, lease: Lease) {
+        let had_left = self.slot.ownership().has_left();
+        self.slot.set_ownership(state);
+        if state.has_left() && !had_left {
+            self.calls.effects.release_all_channels(self.slot);
+        } else if had_left && !state.has_left() && state.permission(lease) != Permission::Gone {
+            self.calls.effects.adopt_channels(self.slot, self.call);
+        }
+    }
+
     /// Applies what has happened since the call's last input, and returns what the call may do now.
     pub(super) fn refresh_ownership_and_permission(&mut self, now: Now) -> Permission {
         let standing = CallStanding::of_slot(self.calls, self.slot, now.mono);
         if standing.state == State::Owner {
             return standing.send_permission();
         }
-        self.slot.set_ownership(standing.state);
+        self.store_ownership(standing.state, standing.lease);
         if self.calls.cluster.is_isolated() {
             self.apply_ownership_input(now, Input::Isolated);
         }
