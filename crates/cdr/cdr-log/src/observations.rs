@@ -310,7 +310,10 @@ impl Handle {
         cluster.ask_node(node, query, MERGE_QUERY_TIMEOUT).await.as_deref().and_then(wire::decode).ok_or_else(|| {
             let name =
                 cluster.replicated_state().member(node).map(|member| member.name.to_string()).unwrap_or_default();
-            format!("node {name} does not respond; if it is permanently lost, run `tandem cluster remove`")
+            format!(
+                "node {name} does not respond; if `tandem cluster status` shows a quorum here and {name} is permanently \
+                 lost, run `tandem cluster remove`"
+            )
         })
     }
 
