@@ -4,6 +4,7 @@ use crate::browser::Browser;
 use crate::devtools::STEP_TIMEOUT;
 use std::cell::RefCell;
 use std::process::Command;
+use tests::prerequisites::is_root;
 use tests::process::{Process, holds_within};
 use tests::{Lab, node};
 
@@ -28,9 +29,20 @@ impl Drop for Running {
     }
 }
 
+/// The executable without `CAP_SYS_NICE`, as an ordinary user runs the demo. With it, a node reads CDRs and renders
+/// lists at low priority, and gets a tenth of its share of the CPU while other tests keep every core busy.
+fn unprivileged_command() -> Command {
+    if !is_root() {
+        return Command::new(node::executable());
+    }
+    let mut command = Command::new("setpriv");
+    command.args(["--bounding-set=-sys_nice", "--inh-caps=-sys_nice"]).arg(node::executable());
+    command
+}
+
 impl<'lab> Demo<'lab> {
     pub(crate) fn start(lab: &'lab Lab) -> Self {
-        let mut command = Command::new(node::executable());
+        let mut command = unprivileged_command();
         command.env("TMPDIR", lab.dir()).args(["demo", "--console", "--network", &lab.host(0).to_string()]);
         let mut process = Running(Process::start(&mut command, lab.dir(), "demo"));
         let url = format!("http://{}:8060", lab.host(11));

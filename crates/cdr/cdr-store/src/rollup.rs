@@ -77,7 +77,10 @@ pub(crate) fn sum(
     grouper: &mut TotalsAggregator<'_>,
     deadline: Instant,
 ) -> Result<()> {
-    day.tail(|row| add_row(grouper, &row))?;
+    day.tail(|row| {
+        // Most queries need few rows of the tail, and summing a row costs more than decoding it.
+        if (query.since..query.until).contains(&row.ended()) { add_row(grouper, &row) } else { Ok(()) }
+    })?;
     let (cube, is_whole_day) = (cube::find(&ROLLUP_DIMENSION_SETS, query), is_whole(&day.span, query, grouper));
     let mut try_rollup = |slot: u64, span: Range<Wall>| -> Result<bool> {
         let Some(cube) = cube.filter(|_| is_whole(&span, query, grouper)) else { return Ok(false) };
