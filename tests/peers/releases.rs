@@ -113,6 +113,11 @@ fn data_format_15_opens_whole() {
     opens_whole("d32e1064");
 }
 
+#[test]
+fn data_format_16_opens_whole() {
+    opens_whole("284ed3d71");
+}
+
 /// Whether `now` has every value of `then`. Objects may have gained fields.
 fn keeps(now: &Value, then: &Value) -> bool {
     match (now, then) {
@@ -126,7 +131,7 @@ fn keeps(now: &Value, then: &Value) -> bool {
 
 #[test]
 fn invoices_since_data_format_9_are_unchanged() {
-    for release in ["c93a90f5", "e2cd7003", "7e5c8b32", "6a759a1e", "51aa3cb2", "8a82cc3c", "d32e1064"] {
+    for release in ["c93a90f5", "e2cd7003", "7e5c8b32", "6a759a1e", "51aa3cb2", "8a82cc3c", "d32e1064", "284ed3d71"] {
         let lab = Lab::shared();
         unpack(&lab, release);
         let issued = std::fs::read(lab.path("invoice.json")).expect("unpacked");

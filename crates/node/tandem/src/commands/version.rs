@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 /// The version of everything that a node stores; see `docs/internals/formats.md`.
-const DATA_FORMAT_VERSION: u32 = 16;
+const DATA_FORMAT_VERSION: u32 = 17;
 
 /// One line that begins with the version, where scripts expect it.
 pub(super) static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
