@@ -215,6 +215,9 @@ fn call_that_a_drain_is_moving_takes_one_channel() {
     wait_until("other nodes have re-invited the carrier", MOVE_TIMEOUT, || {
         partners.carrier.count_ignored_reinvites() == MOVING_CALLS
     });
+    wait_until("the draining node has given up their channels", MOVE_TIMEOUT, || {
+        draining.metric("tandem_channels_used", "trunk=\"beta\"") == 0.0
+    });
     let offered = partners.offer(&[other.sip()], 3);
     assert_eq!(offered.answered.len(), 1, "one channel is free during the move: {offered:?}\n{}", cluster.logs());
 
