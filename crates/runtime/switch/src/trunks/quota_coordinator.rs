@@ -43,10 +43,14 @@ impl QuotaCoordinator {
     ) {
         let shard = shard_of(&trunk.name);
         let limits = Limits::of(trunk);
-        let epoch = cluster.replicated_state().shard(shard).epoch.into();
-        let term = QuotaLeaderTerm { epoch, incarnation: cluster.incarnation() };
+        let replicated = cluster.replicated_state();
+        let placement = replicated.shard(shard);
+        let term = QuotaLeaderTerm { epoch: placement.epoch.into(), incarnation: cluster.incarnation() };
+        // The mesh learns of a move after the tables do, so the owner must come from the same state as the epoch. With
+        // its successor's epoch and its own incarnation, a former owner could outrank that successor for good.
+        let has_other_owner = placement.owner.is_some_and(|owner| owner != cluster.own_node_id());
         let has_paused = !self.may_act;
-        self.may_act = cluster.may_serve_shard(shard, now);
+        self.may_act = !has_other_owner && cluster.may_serve_shard(shard, now);
         let is_over = limits.is_none()
             || !self.may_act && self.leadership.as_ref().is_none_or(|leadership| leadership.term != term);
         if is_over {
@@ -130,4 +134,47 @@ fn quota_members(cluster: &Cluster) -> Vec<NodeIncarnation> {
             alive: cluster.is_up(member.id),
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use placement::{ClusterChange, ClusterChangeOutcome, ShardMove};
+    use ractor::Actor;
+    use raft_store::{DocumentApplyOptions, Options, StandaloneTransport, Tables};
+    use schema::Document;
+    use std::sync::Arc;
+
+    const LIMITED_TRUNK: &str =
+        "[[trunk]]\nname = \"carrier\"\nchannels = 10\negress = { gateways = [{ address = \"127.0.0.1:5060\" }] }\n";
+
+    /// A node without a mesh may serve every shard, like one whose mesh has not yet seen the move.
+    #[tokio::test]
+    async fn former_owner_claims_no_term_with_the_epoch_of_its_successor() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = Options { alone: Some(raft_store::member("fra-1", "fra", "")), ..Options::new(directory.path()) };
+        let (service, tables) = Tables::open(&options, Arc::new(StandaloneTransport)).unwrap();
+        Actor::spawn(None, service, ()).await.unwrap();
+        let document = Document::parse(&[("tables.toml".into(), LIMITED_TRUNK.to_owned())]).unwrap();
+        tables.apply(document, DocumentApplyOptions::default()).await.unwrap();
+        let trunk = Arc::clone(tables.view().limited("carrier").unwrap());
+        let cluster = Cluster::new(tables.clone(), None);
+        let mut coordinator = QuotaCoordinator::default();
+        let mut sends_queries = || {
+            let now = supervise::now().mono;
+            coordinator.update_role_members_and_limits(now, &trunk, &cluster, &FencingTracker::default());
+            let (queries, _) = coordinator.run_due_work(now);
+            !queries.is_empty()
+        };
+        assert!(sends_queries(), "the owner begins its census");
+
+        let successor = raft_store::member("lon-1", "lon", "127.0.2.1:7060");
+        let shard = shard_of("carrier");
+        let step = ShardMove { shard, epoch: tables.cluster().shard(shard).epoch, owner: Some(2), backup: None };
+        for change in [ClusterChange::Join(successor), ClusterChange::Place(vec![step])] {
+            let outcome = tables.change_cluster(change).await.unwrap();
+            assert!(matches!(outcome, ClusterChangeOutcome::Done { .. }), "{outcome:?}");
+        }
+        assert!(!sends_queries(), "members would follow this term instead of the new owner's");
+    }
 }
