@@ -7,12 +7,13 @@ use crate::error::Error;
 use crate::op::KeyValueBatch;
 use call_record::CallId;
 use call_record::CdrRow;
+use std::borrow::Cow;
 
 const CALL_TEARDOWN_KEY_PREFIX: u8 = b'd';
 
 impl Handle {
     /// Stores a call's teardown until its final row is closed. The same write opens `row`, unless
-    /// it is unanswered and the call has an open row of a later attempt.
+    /// it is of no INVITE and the call has an open row of a later attempt.
     ///
     /// # Errors
     /// As [`Handle::store_cdr`].
@@ -23,17 +24,9 @@ impl Handle {
         if state.log.get(&key) != Some(&teardown[..]) {
             batch.put(key, teardown);
         }
-        let row = row.filter(|row| {
-            row.answered.is_some()
-                || state
-                    .open
-                    .rows
-                    .get(&(call, FINAL_ROW_SENTINEL))
-                    .is_none_or(|open| !open.is_answered && open.attempt <= row.attempt)
-        });
-        let Some(row) = row else { return state.write_batch(batch) };
+        let Some(row) = row.and_then(|row| state.choose_row_to_open(row)) else { return state.write_batch(batch) };
         drop(state);
-        self.outbox.put_open_row_with(batch, row)?;
+        self.outbox.put_open_row_with(batch, &row)?;
         if row.answered.is_some() {
             self.outbox.writer.wait_briefly_for_write();
         }
@@ -73,6 +66,26 @@ impl Outbox {
 }
 
 impl OutboxState {
+    /// The row that replaces the call's open final row, if `row` says more than that does.
+    fn choose_row_to_open<'r>(&self, row: &'r CdrRow) -> Option<Cow<'r, CdrRow>> {
+        if row.answered.is_some() {
+            return Some(Cow::Borrowed(row));
+        }
+        let Some(open) = self.open.rows.get(&(row.call, FINAL_ROW_SENTINEL)) else { return Some(Cow::Borrowed(row)) };
+        if open.is_answered {
+            return None;
+        }
+        if open.attempt <= row.attempt {
+            return Some(Cow::Borrowed(row));
+        }
+        if row.egress_call_id.is_empty() {
+            return None;
+        }
+        // An attempt that a takeover repeats has a lower number than rows that are closed already. It takes the open
+        // row's, which is the next free one.
+        Some(Cow::Owned(CdrRow { attempt: open.attempt, ..row.clone() }))
+    }
+
     /// Adds the deletion of a call's teardown to `batch`, if it has one.
     pub(super) fn delete_teardown(&self, batch: &mut KeyValueBatch, call: CallId) {
         let key = call_key(CALL_TEARDOWN_KEY_PREFIX, call);

@@ -217,6 +217,28 @@ fn a_crash_at_any_moment_leaves_no_open_row_of_a_call_that_is_finished() {
 }
 
 #[test]
+fn attempt_that_a_takeover_repeats_keeps_its_row_through_a_crash() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let records = Handle::open(options(dir.path())).expect("opens");
+    // The former node's INVITE gets the next free number, and the repeated attempt keeps its own.
+    let former = CdrRow { egress_call_id: "former@y".into(), ..failed_attempt(1, 2) };
+    records.outbox.put_closed_row(&former).expect("kept");
+    let repeated = CdrRow { is_final: true, sip_code: 0, egress_call_id: "repeated@y".into(), ..failed_attempt(1, 1) };
+    records.put_teardown(repeated.call, b"dialogs".to_vec(), Some(&repeated)).expect("kept");
+    let undialled = CdrRow { attempt: 0, egress_call_id: "".into(), ..repeated };
+    records.put_teardown(undialled.call, b"dialogs".to_vec(), Some(&undialled)).expect("kept");
+    drop(records);
+
+    let records = Handle::open(options(dir.path())).expect("opens again");
+    records.outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports");
+
+    let rows = all(dir.path());
+    let mut legs = Vec::from_iter(rows.iter().map(|row| ["id", "final", "egress_call_id"].map(|name| &*row[name])));
+    legs.sort_unstable();
+    assert_eq!(legs, [["7.1.1-2", "false", "former@y"], ["7.1.1-3", "true", "repeated@y"]]);
+}
+
+#[test]
 fn a_call_with_a_failed_attempt_has_one_final_row_whatever_happens() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
