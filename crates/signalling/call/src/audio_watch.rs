@@ -63,7 +63,6 @@ impl Call {
         quiet: [Option<Duration>; 2],
         node: NodeConnectivity,
     ) {
-        self.core.takeover.is_in_partition = node != NodeConnectivity::Whole;
         if let Some(moving) = &mut self.takeover_progress {
             if quiet.iter().all(|quiet| quiet.is_some_and(|quiet| quiet < MAX_LIVE_AUDIO_PACKET_AGE)) {
                 moving.note_two_way_audio(now);
@@ -156,6 +155,17 @@ impl Call {
             self.stop_billing_at_last_audio(cx, now);
             self.core.effects.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
+    }
+
+    /// Whether a BYE has no final response yet.
+    #[must_use]
+    pub fn has_unanswered_bye(&self) -> bool {
+        self.core.transactions.clients.iter().any(|client| client.is_unanswered_bye())
+    }
+
+    /// Retransmits the unanswered BYEs for 140 s instead of 32, because a partition may have cut their parties off.
+    pub fn extend_bye_timeouts(&mut self, cx: &NodeContext<'_>) {
+        self.core.extend_bye_timeouts(&cx.settings.timers);
     }
 
     /// Takes the next revision of an open row ahead of the effects that wait, but never ahead of another CDR operation.

@@ -227,6 +227,9 @@ impl CallTurn<'_> {
         if permission == Permission::Mute || self.calls.stall.is_stale(now.mono) {
             self.report_node_stall_to_call(now);
         }
+        if matches!(message, CallMessage::Timer) {
+            self.extend_byes_during_partition(now, permission);
+        }
         match permission {
             Permission::Gone => return self.abandon_call(),
             // A hangup ends the call and its billing on whichever node gets it, however long it has waited.
@@ -401,7 +404,7 @@ impl CallTurn<'_> {
 
     /// Executes the call's effects, up to the first that must be held back, then arms the timer.
     fn execute_pending_effects(&mut self, now: Now) {
-        let permission = self.send_permission(now);
+        let mut permission = self.send_permission(now);
         if permission == Permission::Free {
             for row in std::mem::take(&mut self.data.held_rows) {
                 self.store_finished_cdr_row(now, Box::new(row));
@@ -435,8 +438,14 @@ impl CallTurn<'_> {
                 self.is_over = true;
                 break;
             }
-            let Some(effect) = self.store_before_effect(now, effect) else { continue };
-            self.execute_effect(now, effect, permission, asked);
+            let may_wait_for_disk = matches!(effect, Effect::Record(CdrOperation::Open(_) | CdrOperation::End(_)));
+            if let Some(effect) = self.store_before_effect(now, effect) {
+                self.execute_effect(now, effect, permission, asked);
+            }
+            // A process that is paused during that wait may find its call taken over when it continues.
+            if may_wait_for_disk && self.send_permission(supervise::now()) == Permission::Mute {
+                permission = Permission::Mute;
+            }
         }
         self.data.has_delayed_reaction = self.is_party_message && self.slot.effects_held_until().is_some();
         if self.slot.ownership().is_tentative() && self.call.tentative_outcome() == TentativeOutcome::PartyStayed {

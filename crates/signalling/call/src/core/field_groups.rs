@@ -77,8 +77,6 @@ pub(crate) struct TakeoverHistory {
     pub(crate) may_be_out_of_sequence: bool,
     /// The call is ended only to collect its BYEs, so none of them can wait for a response.
     pub(crate) is_given_up: bool,
-    /// The node has lost its lease, its uplink or another site, so a silent party may only be out of its reach.
-    pub(crate) is_in_partition: bool,
     /// Boxed, because few calls have any.
     pub(crate) unsettled: Option<Box<UnsettledDialogs>>,
 }

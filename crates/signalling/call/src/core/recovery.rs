@@ -13,6 +13,7 @@ use crate::effect::{Effect, MediaSide, UnresponsiveRegisteredParty};
 use crate::identity::source::TrunkOrUser;
 use primitives::clock::Instant;
 use routing::AttemptTarget;
+use sip::transaction::Timers;
 use sip::{Flow, Message, Method, Transport};
 use smallvec::{SmallVec, smallvec};
 use std::time::Duration;
@@ -86,13 +87,11 @@ impl CommonState {
             fallbacks.push(inbound);
             reconnects = true;
         }
-        // A carrier that misses its BYE goes on charging, so the BYE must outlast a partition.
-        let is_bye_in_partition = client.method == Method::Bye && self.takeover.is_in_partition;
-        if party.is_none() && fallbacks.is_empty() && !is_bye_in_partition {
+        if party.is_none() && fallbacks.is_empty() {
             return;
         }
         // Only the loss of a node or of a link justifies a longer wait. Otherwise silence means that the party is gone.
-        let may_be_cut_off = is_bye_in_partition || reconnects && (self.takeover.count > 0 || leg.flow.edge != 0);
+        let may_be_cut_off = reconnects && (self.takeover.count > 0 || leg.flow.edge != 0);
         let reconnection = if may_be_cut_off { reconnection_timeout(client.purpose) } else { None };
         let timeout = reconnection.unwrap_or_default().max(timers.give_up());
         client.extend_timeout(timeout.saturating_sub(timers.give_up()));
@@ -107,6 +106,13 @@ impl CommonState {
             due: now + first,
             searches_until: Instant::ORIGIN,
         }));
+    }
+
+    /// Lets the unanswered BYEs outlast a partition, because a carrier that misses its BYE goes on charging.
+    pub(crate) fn extend_bye_timeouts(&mut self, timers: &Timers) {
+        for bye in self.transactions.clients.iter_mut().filter(|client| client.is_unanswered_bye()) {
+            bye.extend_timeout(BYE_RECONNECT_TIMEOUT.saturating_sub(timers.give_up()));
+        }
     }
 
     /// Resends unanswered requests over their alternative flows when due, and keeps watching the registrar for their

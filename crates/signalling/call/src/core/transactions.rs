@@ -281,6 +281,7 @@ pub(crate) struct ClientTransaction {
     pub(crate) abandoned: Option<Box<AbandonedAttempt>>,
     machine: TransactionStateMachine<ClientInvite, ClientNonInvite>,
     is_answered: bool,
+    has_extended_timeout: bool,
 }
 
 impl ClientTransaction {
@@ -327,6 +328,7 @@ impl ClientTransaction {
             abandoned: None,
             machine,
             is_answered: false,
+            has_extended_timeout: false,
         }
     }
 
@@ -346,9 +348,18 @@ impl ClientTransaction {
         }
     }
 
-    /// Extends the transaction timeout beyond that of RFC 3261 §17.1.
+    /// Extends the transaction timeout beyond that of RFC 3261 §17.1, unless it has been extended before.
     pub(crate) fn extend_timeout(&mut self, by: Duration) {
+        if self.has_extended_timeout || by.is_zero() {
+            return;
+        }
+        self.has_extended_timeout = true;
         either!(&mut self.machine, prolong(by))
+    }
+
+    /// Whether this is a BYE without a final response.
+    pub(crate) fn is_unanswered_bye(&self) -> bool {
+        self.method == Method::Bye && self.awaits_final_response()
     }
 
     /// Returns the sent request if it can be repeated, with credentials or over UDP, without involving the state

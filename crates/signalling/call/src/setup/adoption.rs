@@ -219,11 +219,7 @@ fn is_cancelling(core: &CommonState, call_id: &str) -> bool {
 
 /// Whether a BYE in `dialog` is under way, which a re-INVITE could overtake.
 fn has_open_bye(core: &CommonState, dialog: &Dialog) -> bool {
-    let byes = core
-        .transactions
-        .clients
-        .iter()
-        .filter(|client| client.method == Method::Bye && client.awaits_final_response());
+    let byes = core.transactions.clients.iter().filter(|client| client.is_unanswered_bye());
     let mut sent = byes.filter_map(|client| Message::parse(client.sent_request()?).ok());
     sent.any(|bye| bye.call_id() == dialog.call_id() && bye.to_tag() == Some(dialog.remote_tag()))
 }

@@ -22,8 +22,6 @@ use std::time::Duration;
 
 /// How long after the answer an RTP timeout is ignored, because it may stem from silence during ringing.
 const RTP_TIMEOUT_GRACE: Duration = Duration::from_secs(10);
-/// How much longer than usual a BYE is retransmitted to a party that a partition may have cut off.
-const PARTITION_BYE_EXTRA_TIME: Duration = Duration::from_secs(90);
 
 impl ConnectedCall {
     /// Whether the call was answered so recently that an RTP timeout may stem from the ringing phase and should be
@@ -352,11 +350,7 @@ impl ConnectedCall {
     ) -> State {
         let state = ClearingState::release_answered_call(core, context, self, None, ending, why);
         if self.audio_watch().is_some_and(|watch| watch.is_interrupted) {
-            core.transactions
-                .clients
-                .iter_mut()
-                .filter(|it| it.method == Method::Bye)
-                .for_each(|bye| bye.extend_timeout(PARTITION_BYE_EXTRA_TIME));
+            core.extend_bye_timeouts(&context.settings.timers);
         }
         state
     }

@@ -111,23 +111,28 @@ fn a_cut_off_node_bills_a_silent_party_only_if_it_responds() {
 }
 
 #[test]
-fn bye_outlasts_an_outage_of_a_minute_only_during_a_partition() {
-    use call::NodeConnectivity::{CutOff, Partitioned, Whole};
-    for connectivity in [Partitioned, CutOff, Whole] {
+fn bye_lasts_140_s_if_a_partition_is_noticed_before_it_times_out() {
+    for (is_partitioned, outage_seconds, must_arrive) in [(true, 130, true), (true, 145, false), (false, 40, false)] {
         let mut world = talking();
-        let node = &mut world.node;
-        let cx = NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
-        node.calls[0].on_silence_report(&cx, world.now, [Some(Duration::ZERO); 2], connectivity);
         world.agents[CALLEE].script.unresponsive = true;
         world.act(0, testkit::Agent::hang_up);
-        world.run_for(SECOND * 60);
-        assert!(world.agents[CALLEE].is_talking(), "{connectivity:?}");
+        for _ in 0..2 {
+            world.run_for(SECOND);
+            let node = &mut world.node;
+            assert!(node.calls[0].has_unanswered_bye());
+            if is_partitioned {
+                let cx = NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
+                node.calls[0].extend_bye_timeouts(&cx);
+            }
+        }
+        world.run_for(SECOND * (outage_seconds - 2));
+        assert!(world.agents[CALLEE].is_talking());
 
         world.agents[CALLEE].script.unresponsive = false;
         world.run_for(SECOND * 5);
 
-        let is_released = !world.agents[CALLEE].is_talking();
-        assert_eq!(is_released, connectivity != Whole, "{connectivity:?}: {}", world.trace());
+        let has_arrived = !world.agents[CALLEE].is_talking();
+        assert_eq!(has_arrived, must_arrive, "after {outage_seconds} s: {}", world.trace());
     }
 }
 

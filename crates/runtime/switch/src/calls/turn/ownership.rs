@@ -312,13 +312,24 @@ impl CallTurn<'_> {
         }
     }
 
-    pub(super) fn report_audio_silence_to_call(&mut self, now: Now, quiet: [Option<Duration>; 2]) {
-        let permission = self.send_permission(now);
-        let node = if permission == Permission::Free {
+    fn node_connectivity(&self, now: Now, permission: Permission) -> NodeConnectivity {
+        if permission == Permission::Free {
             self.calls.takeover.connectivity(now.mono)
         } else {
             NodeConnectivity::CutOff
-        };
+        }
+    }
+
+    /// Call this before every timer, because a BYE may have left before this node noticed the partition.
+    pub(super) fn extend_byes_during_partition(&mut self, now: Now, permission: Permission) {
+        if self.call.has_unanswered_bye() && self.node_connectivity(now, permission) != NodeConnectivity::Whole {
+            self.calls.contexts.with_context(|cx| self.call.extend_bye_timeouts(cx));
+        }
+    }
+
+    pub(super) fn report_audio_silence_to_call(&mut self, now: Now, quiet: [Option<Duration>; 2]) {
+        let permission = self.send_permission(now);
+        let node = self.node_connectivity(now, permission);
         // Right after a stall, the relay reads packets that have waited in its sockets.
         if permission != Permission::Mute || self.calls.stall.recent_start(now.mono).is_none() {
             self.calls.contexts.with_context(|cx| self.call.on_silence_report(cx, now, quiet, node));
