@@ -2,7 +2,7 @@
 
 use super::log::Log;
 use super::machine::{SnapshotSource, on_blocking};
-use super::messages::{self, SnapshotChunk, SnapshotChunkReply, VoteOrPreVote};
+use super::messages::{self, AppendReply, SnapshotChunk, SnapshotChunkReply, VoteOrPreVote};
 use super::timeouts::{ELECTION_TIMEOUT_RANGE_MS, NO_VOTE_AFTER_HEARTBEAT_PERIOD};
 use super::{Entry, EntryId, Raft, Types};
 use crate::RpcKind;
@@ -156,13 +156,17 @@ impl PeerMessageReceiver {
                 if is_complete {
                     self.allow_election(raft, true);
                 }
-                messages::write(&answer(response)?, encoding)
+                messages::write(&AppendReply::from_result(&answer(response)?), encoding)
             }
             RpcKind::Vote if !self.may_vote() => Err(TableStoreError::Behind),
-            RpcKind::Vote => match messages::read(body).map_err(garbled)? {
-                VoteOrPreVote::Vote(request) => messages::write(&answer(raft.vote(request).await)?, encoding),
-                VoteOrPreVote::PreVote(request) => messages::write(&answer(raft.pre_vote(request).await)?, encoding),
-            },
+            RpcKind::Vote => {
+                let (_, own_vote) = self.log.end();
+                let response = match messages::read(body).map_err(garbled)? {
+                    VoteOrPreVote::Vote(candidacy) => raft.vote(candidacy.into_request(own_vote)).await,
+                    VoteOrPreVote::PreVote(candidacy) => raft.pre_vote(candidacy.into_request(own_vote)).await,
+                };
+                messages::write(&answer(response)?, encoding)
+            }
             RpcKind::Snapshot => {
                 self.allow_election(raft, false);
                 let piece: SnapshotChunk = messages::read(body).map_err(garbled)?;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use openraft::SnapshotMeta;
 use openraft::alias::SnapshotMetaOf;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use proto::legacy::frame;
@@ -17,8 +17,74 @@ use serde::{Deserialize, Serialize};
 /// A vote or pre-vote request.
 #[derive(Serialize, Deserialize)]
 pub(super) enum VoteOrPreVote {
-    Vote(VoteRequest<Types>),
-    PreVote(VoteRequest<Types>),
+    Vote(Candidacy),
+    PreVote(Candidacy),
+}
+
+/// What a node that stands for election tells the voters.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Candidacy {
+    vote: Vote,
+    last_log_id: Option<EntryId>,
+    /// The leader has asked the node to stand, so the voters need not wait for that leader's lease.
+    #[serde(default)]
+    leadership_transfer: bool,
+}
+
+impl Candidacy {
+    pub(super) fn from_request(request: &VoteRequest<Types>) -> Self {
+        Self {
+            vote: request.vote,
+            last_log_id: request.last_log_id,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
+        }
+    }
+
+    /// The request for a voter that has `own_vote`. The message does not say which leader has asked for a transfer, so
+    /// it is taken to be the voter's.
+    pub(super) fn into_request(self, own_vote: Option<Vote>) -> VoteRequest<Types> {
+        VoteRequest {
+            vote: self.vote,
+            last_log_id: self.last_log_id,
+            leadership_transfer_from: if self.leadership_transfer { own_vote } else { None },
+        }
+    }
+}
+
+/// A follower's response to entries or to a heartbeat.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum AppendReply {
+    /// It has all entries of the request.
+    Success,
+    /// It has the entries up to this one.
+    PartialSuccess(Option<EntryId>),
+    /// It lacks the entry before them.
+    Conflict,
+    /// It knows a newer leader or candidate.
+    HigherVote(Vote),
+}
+
+impl AppendReply {
+    pub(super) fn from_result(result: &AppendResult<Types>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(*vote),
+        }
+    }
+
+    /// What the reply means for its `request`. Fails for a conflict that the request cannot have caused.
+    pub(super) fn into_result(self, request: &AppendEntriesRequest<Types>) -> Result<AppendResult<Types>, String> {
+        Ok(match self {
+            Self::Success => Ok(request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)),
+            Self::PartialSuccess(matched) => Ok(matched),
+            Self::Conflict => {
+                let log_id = request.prev_log_id.ok_or("it reports a conflict at the start of the log")?;
+                Err(AppendError::Conflict { log_id, hint: None })
+            }
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
+    }
 }
 
 /// A chunk of a snapshot.
@@ -130,7 +196,7 @@ impl RpcMessage for AppendEntriesRequest<Types> {
     }
 }
 
-impl RpcMessage for AppendEntriesResponse<Types> {
+impl RpcMessage for AppendReply {
     type Wire = proto::AppendReply;
 
     fn to_wire(&self) -> Result<Self::Wire, TableStoreError> {
@@ -170,8 +236,7 @@ impl RpcMessage for VoteOrPreVote {
 
     fn from_wire(wire: Self::Wire) -> Result<Self, String> {
         let proto::VoteRequest { vote, last, leadership_transfer, pre_vote } = wire;
-        let request =
-            VoteRequest::<Types> { vote: read_vote(vote)?, last_log_id: last.map(read_id), leadership_transfer };
+        let request = Candidacy { vote: read_vote(vote)?, last_log_id: last.map(read_id), leadership_transfer };
         Ok(if pre_vote { Self::PreVote(request) } else { Self::Vote(request) })
     }
 }
@@ -323,12 +388,12 @@ mod tests {
                 entries,
                 leader_commit: Some(id(7)),
             });
-            check(AppendEntriesResponse::<Types>::Success);
-            check(AppendEntriesResponse::<Types>::PartialSuccess(last_log_id));
-            check(AppendEntriesResponse::<Types>::Conflict);
-            check(AppendEntriesResponse::<Types>::HigherVote(vote));
-            check(VoteOrPreVote::Vote(VoteRequest { vote, last_log_id, leadership_transfer: true }));
-            check(VoteOrPreVote::PreVote(VoteRequest { vote, last_log_id, leadership_transfer: false }));
+            check(AppendReply::Success);
+            check(AppendReply::PartialSuccess(last_log_id));
+            check(AppendReply::Conflict);
+            check(AppendReply::HigherVote(vote));
+            check(VoteOrPreVote::Vote(Candidacy { vote, last_log_id, leadership_transfer: true }));
+            check(VoteOrPreVote::PreVote(Candidacy { vote, last_log_id, leadership_transfer: false }));
             check(VoteResponse::<Types> { vote, last_log_id, vote_granted: !vote.committed });
             let meta = SnapshotMeta { last_log_id, last_membership: Members::default() };
             check(SnapshotChunk { vote, meta, number: 8, offset: 9, length: 10, crc: 11, data: "rows".into() });

@@ -3,7 +3,7 @@
 pub(super) mod snapshot_sender;
 
 use super::machine::SnapshotSource;
-use super::messages::{self, RpcMessage, VoteOrPreVote};
+use super::messages::{self, AppendReply, Candidacy, RpcMessage, VoteOrPreVote};
 use super::{Entry, Types, Vote};
 use crate::command::Command;
 use crate::replica::Replica;
@@ -14,8 +14,8 @@ use openraft::alias::SnapshotOf;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::{BasicNode, EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use placement::NodeId;
@@ -128,12 +128,14 @@ impl RaftNetworkV2<Types> for PeerConnection {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let is_chunk = |entry: &Entry| matches!(entry.payload, EntryPayload::Normal(Command::Stage { .. }));
         let body = self.encode(RpcKind::Append, &rpc)?;
         let class = MessageClass::of(&body, rpc.entries.iter().any(is_chunk));
         let least = if class == MessageClass::Urgent { MIN_RPC_TIMEOUT } else { MIN_CHUNKS_RPC_TIMEOUT };
-        Ok(decode(self.exchange(RpcKind::Append, class, body, option.hard_ttl().max(least)).await?)?)
+        let reply: AppendReply =
+            decode(self.exchange(RpcKind::Append, class, body, option.hard_ttl().max(least)).await?)?;
+        Ok(reply.into_result(&rpc).map_err(PeerRpcError::Malformed)?)
     }
 
     async fn vote(
@@ -141,7 +143,8 @@ impl RaftNetworkV2<Types> for PeerConnection {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        Ok(self.call(RpcKind::Vote, VoteOrPreVote::Vote(rpc), option.hard_ttl()).await?)
+        let message = VoteOrPreVote::Vote(Candidacy::from_request(&rpc));
+        Ok(self.call(RpcKind::Vote, message, option.hard_ttl()).await?)
     }
 
     async fn pre_vote(
@@ -149,7 +152,8 @@ impl RaftNetworkV2<Types> for PeerConnection {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        Ok(self.call(RpcKind::Vote, VoteOrPreVote::PreVote(rpc), option.hard_ttl()).await?)
+        let message = VoteOrPreVote::PreVote(Candidacy::from_request(&rpc));
+        Ok(self.call(RpcKind::Vote, message, option.hard_ttl()).await?)
     }
 
     async fn full_snapshot(

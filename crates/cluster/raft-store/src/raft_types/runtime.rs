@@ -9,9 +9,6 @@ use std::time::Duration;
 
 /// The leader's heartbeat interval.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(150);
-/// Heartbeat timeout: a round trip between the most distant sites. If heartbeats time out, neither the leader nor any
-/// other node has a lease.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(450);
 
 thread_local! {
     /// Seed for the next RNG on this thread. A simulation is single-threaded.
@@ -23,7 +20,7 @@ pub(crate) fn seed(seed: u64) {
     RNG_SEED.set(Some(seed));
 }
 
-/// Tokio with a seedable RNG and a longer heartbeat timeout.
+/// Tokio with a seedable RNG.
 #[derive(Debug)]
 pub(crate) struct SeededTokioRuntime(TokioRuntime);
 
@@ -57,8 +54,7 @@ impl AsyncRuntime for SeededTokioRuntime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        // openraft uses the heartbeat interval as the heartbeat timeout.
-        TokioRuntime::timeout(if duration == HEARTBEAT_INTERVAL { HEARTBEAT_TIMEOUT } else { duration }, future)
+        TokioRuntime::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {

@@ -120,3 +120,27 @@ async fn snapshot_is_about_as_large_as_the_import_and_resumes_after_an_outage() 
     let sent = fleet.net.sent_to(new, RpcKind::Snapshot) + fleet.net.sent_to(new, RpcKind::Append);
     assert!(sent < 3 * size, "{sent} bytes were sent for an import of {size}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_leader_commits_within_two_round_trips_despite_a_long_log() {
+    let mut fleet = Fleet::new(3, false).await;
+    for number in 0..400 {
+        fleet.node(1).add(&format!("account{number}")).await.unwrap();
+    }
+    fleet.agree().await;
+    fleet.net.slow(ROUND_TRIP);
+    let committed = fleet.node(1).handle.leadership().borrow().committed;
+    let mut statuses = [2, 3].map(|node| fleet.node(node).handle.leadership());
+
+    fleet.net.part(&[1], &[2, 3]);
+    fleet.stop(1).await;
+    let [second, third] = &mut statuses;
+    let mut leader = tokio::select! {
+        _ = second.wait_for(|status| status.me) => fleet.node(2).handle.leadership(),
+        _ = third.wait_for(|status| status.me) => fleet.node(3).handle.leadership(),
+    };
+    let elected = Instant::now();
+    leader.wait_for(|status| status.committed > committed).await.unwrap();
+
+    assert!(elected.elapsed() < 2 * ROUND_TRIP, "the first commit took {:?}", elected.elapsed());
+}

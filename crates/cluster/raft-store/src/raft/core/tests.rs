@@ -4,7 +4,7 @@ use crate::raft::{Entry, forgetting, messages};
 use crate::store::KeyValueEngine;
 use crate::{MessageClass, Options, ReplyFuture, StandaloneTransport, Storage, UnreachableError};
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 
 const ME: NodeId = 1;
 const LEADER: NodeId = 2;
@@ -60,8 +60,8 @@ async fn behind(core: &RaftContext) -> (RaftInstance, AppendEntriesRequest<Types
 async fn hear(running: &RaftInstance, sent: &AppendEntriesRequest<Types>) {
     let body = messages::write(sent, proto::BodyEncoding::Protobuf).expect("it can be written");
     let answer = running.take(LEADER, RpcKind::Append, body).await.expect("it answers");
-    let answer = messages::read::<AppendEntriesResponse<Types>>(answer).expect("an answer");
-    assert!(answer.is_success(), "{answer:?}");
+    let answer = messages::read::<messages::AppendReply>(answer).expect("an answer");
+    assert!(matches!(answer, messages::AppendReply::Success), "{answer:?}");
 }
 
 #[tokio::test]
