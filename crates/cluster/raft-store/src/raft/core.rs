@@ -24,7 +24,7 @@ use crate::{LeadershipStatus, RpcKind, Transport};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, LinearizableReadError, RaftError};
 use openraft::{BasicNode, ChangeMembers, Config, Membership, RaftLogReader, RaftMetrics, ReadPolicy, SnapshotPolicy};
 use parking_lot::Mutex;
 use placement::{Cluster, NodeId};
@@ -100,7 +100,7 @@ impl RaftContext {
                 tracing::warn!(
                     "tables: this node is missing committed changes and is waiting for the leader; if all other nodes are permanently lost, run `tandem cluster rescue`"
                 );
-            } else if !needs_check && raft.voter_ids().eq([me]) {
+            } else if !needs_check && is_sole_voter(&raft, me).await {
                 // The only voter need not wait for an election timeout. If Raft has already failed, the next request
                 // reports it.
                 let _ = raft.trigger().elect(false).await;
@@ -522,12 +522,22 @@ fn describe(metrics: &RaftMetrics<Types>, network: &Network) -> LeadershipStatus
     }
 }
 
+/// Asks Raft itself, because its metrics are empty just after the start.
+async fn is_sole_voter(raft: &Raft, me: NodeId) -> bool {
+    let is_sole = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([me])).await;
+    is_sole.unwrap_or(false)
+}
+
 fn write_failure(error: RaftError<Types, ClientWriteError<Types>>) -> TableStoreError {
     match error {
         RaftError::Fatal(fatal) => fatal_failure(fatal),
         RaftError::APIError(ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_)) => {
             TableStoreError::NoQuorum("the node is no longer the leader".into())
         }
+        // The request is repeated, and succeeds a round trip later.
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::UncommittedLeaderLog(
+            _,
+        ))) => TableStoreError::NoQuorum("the leader has only just been elected".into()),
         RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => {
             TableStoreError::Membership(error.to_string())
         }

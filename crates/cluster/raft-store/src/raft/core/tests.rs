@@ -124,6 +124,7 @@ async fn leader_with_a_stalled_disk_transfers_leadership() {
     }
     assert!(leads(&cores[0]).await);
     let leader = Arc::clone(&wire.0.lock()[&ME]);
+    leader.barrier().await.expect("its first entry is committed");
     for other in [2, 3] {
         leader.add_learner(other, format!("node-{other}:1")).await.expect("it learns");
     }
