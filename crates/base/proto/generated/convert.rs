@@ -170,7 +170,7 @@ macro_rules! convert {
 ($type:ty, RejectedSource) => { $crate::convert_fields!($type, RejectedSource, address method reason user trunk account caller count first last banned); };
 ($type:ty, AppendRequest) => { $crate::convert_fields!($type, AppendRequest, vote previous entries committed); };
 ($type:ty, AppendReply) => { $crate::convert_fields!($type, AppendReply, success partial conflict higher_vote); };
-($type:ty, VoteRequest) => { $crate::convert_fields!($type, VoteRequest, vote last leadership_transfer pre_vote); };
+($type:ty, VoteRequest) => { $crate::convert_fields!($type, VoteRequest, vote last leadership_transfer pre_vote transferring_leader); };
 ($type:ty, VoteReply) => { $crate::convert_fields!($type, VoteReply, vote last granted); };
 ($type:ty, SnapshotRequest) => { $crate::convert_fields!($type, SnapshotRequest, vote last members number offset length crc data); };
 ($type:ty, SnapshotReply) => { $crate::convert_fields!($type, SnapshotReply, next done); };

@@ -3099,6 +3099,10 @@ pub struct VoteRequest {
     /// Only asks whether the vote would be granted.
     #[prost(bool, tag = "4")]
     pub pre_vote: bool,
+    /// With `leadership_transfer`, the vote of the leader that asked. A voter that follows another leader keeps its lease.
+    /// Nodes of 1.0 neither send nor read it.
+    #[prost(message, optional, tag = "5")]
+    pub transferring_leader: ::core::option::Option<RaftVote>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteReply {

@@ -29,6 +29,9 @@ pub(super) struct Candidacy {
     /// The leader has asked the node to stand, so the voters need not wait for that leader's lease.
     #[serde(default)]
     leadership_transfer: bool,
+    /// The vote of that leader. Older nodes do not send it, and their JSON has no place for it.
+    #[serde(skip)]
+    transferring_leader: Option<Vote>,
 }
 
 impl Candidacy {
@@ -37,17 +40,17 @@ impl Candidacy {
             vote: request.vote,
             last_log_id: request.last_log_id,
             leadership_transfer: request.leadership_transfer_from.is_some(),
+            transferring_leader: request.leadership_transfer_from,
         }
     }
 
-    /// The request for a voter that has `own_vote`. The message does not say which leader has asked for a transfer, so
+    /// The request for a voter that has `own_vote`. A transfer overrides only the lease of the leader that asked for
+    /// it, or a delayed one could make a newer leader's lease reads stale. If an older node does not name that leader,
     /// it is taken to be the voter's.
     pub(super) fn into_request(self, own_vote: Option<Vote>) -> VoteRequest<Types> {
-        VoteRequest {
-            vote: self.vote,
-            last_log_id: self.last_log_id,
-            leadership_transfer_from: if self.leadership_transfer { own_vote } else { None },
-        }
+        let leadership_transfer_from =
+            if self.leadership_transfer { self.transferring_leader.or(own_vote) } else { None };
+        VoteRequest { vote: self.vote, last_log_id: self.last_log_id, leadership_transfer_from }
     }
 }
 
@@ -231,12 +234,18 @@ impl RpcMessage for VoteOrPreVote {
             last: request.last_log_id.map(write_id),
             leadership_transfer: request.leadership_transfer,
             pre_vote: matches!(self, Self::PreVote(_)),
+            transferring_leader: request.transferring_leader.map(write_vote),
         })
     }
 
     fn from_wire(wire: Self::Wire) -> Result<Self, String> {
-        let proto::VoteRequest { vote, last, leadership_transfer, pre_vote } = wire;
-        let request = Candidacy { vote: read_vote(vote)?, last_log_id: last.map(read_id), leadership_transfer };
+        let proto::VoteRequest { vote, last, leadership_transfer, pre_vote, transferring_leader } = wire;
+        let request = Candidacy {
+            vote: read_vote(vote)?,
+            last_log_id: last.map(read_id),
+            leadership_transfer,
+            transferring_leader: transferring_leader.map(|leader| read_vote(Some(leader))).transpose()?,
+        };
         Ok(if pre_vote { Self::PreVote(request) } else { Self::Vote(request) })
     }
 }
@@ -378,6 +387,23 @@ mod tests {
     }
 
     #[test]
+    fn delayed_transfer_is_not_attributed_to_a_newer_leader() {
+        let former_leader = Some(Vote::new_committed(1, 1));
+        let current_leader = Some(Vote::new_committed(2, 2));
+        let leader_seen_by_voter = |leadership_transfer_from, encoding| {
+            let request = VoteRequest { vote: Vote::new(2, 3), last_log_id: None, leadership_transfer_from };
+            let body = write(&VoteOrPreVote::Vote(Candidacy::from_request(&request)), encoding).unwrap();
+            let (VoteOrPreVote::Vote(candidacy) | VoteOrPreVote::PreVote(candidacy)) = read(body).unwrap();
+            candidacy.into_request(current_leader).leadership_transfer_from
+        };
+
+        assert_eq!(leader_seen_by_voter(former_leader, BodyEncoding::Protobuf), former_leader);
+        assert_eq!(leader_seen_by_voter(None, BodyEncoding::Protobuf), None);
+        // The transfer of an older node must still work.
+        assert_eq!(leader_seen_by_voter(former_leader, BodyEncoding::Legacy), current_leader);
+    }
+
+    #[test]
     fn messages_have_the_same_content_in_both_encodings() {
         let id = |index| EntryId::new(Vote::new(3, 4).leader_id, index);
         for (vote, last_log_id) in [(Vote::new(1, 2), None), (Vote::new_committed(1, 2), Some(id(5)))] {
@@ -392,8 +418,11 @@ mod tests {
             check(AppendReply::PartialSuccess(last_log_id));
             check(AppendReply::Conflict);
             check(AppendReply::HigherVote(vote));
-            check(VoteOrPreVote::Vote(Candidacy { vote, last_log_id, leadership_transfer: true }));
-            check(VoteOrPreVote::PreVote(Candidacy { vote, last_log_id, leadership_transfer: false }));
+            let candidacy = |leadership_transfer_from| {
+                Candidacy::from_request(&VoteRequest { vote, last_log_id, leadership_transfer_from })
+            };
+            check(VoteOrPreVote::Vote(candidacy(Some(vote))));
+            check(VoteOrPreVote::PreVote(candidacy(None)));
             check(VoteResponse::<Types> { vote, last_log_id, vote_granted: !vote.committed });
             let meta = SnapshotMeta { last_log_id, last_membership: Members::default() };
             check(SnapshotChunk { vote, meta, number: 8, offset: 9, length: 10, crc: 11, data: "rows".into() });
