@@ -120,8 +120,14 @@ fn find_a_call(demo: &Demo<'_>) {
     browser.expect("There is no account Acme");
     browser.open("/calls/0.0.0");
     browser.expect("There is no call");
-    open_first_call(browser, "/calls?destination=Pakistan+mobile&outcome=answered", "no longer stored");
+    // The demo's made-up calls of today have no prices.
+    let yesterday = browser.read("new Date(Date.now() - 864e5).toISOString()");
+    let priced_calls = format!("/calls?destination=Pakistan+mobile&outcome=answered&until={yesterday}");
+    open_first_call(browser, &priced_calls, "no longer stored");
     browser.expect("Loss");
+    // These calls have a MOS, but no other audio figures.
+    browser.expect("Worse leg");
+    browser.expect_no("% lost");
 }
 
 fn follow_a_live_call(demo: &Demo<'_>) {

@@ -294,9 +294,10 @@ fn audio(media: &[api::MediaSide], last: &Cdr) -> Markup {
             if side.packets == 0 { ui::badge(StatusColour::Bad, "No audio received") } else { rated(side.mos, rest) };
         (if side.side == "caller" { "From the caller" } else { "From the callee" }, value)
     };
-    let (loss, jitter) = (last.get(Column::LossPercent), last.get(Column::JitterMs));
-    let worse = last.get(Column::Mos).parse().ok().filter(|_| media.is_empty());
-    let worse = worse.map(|mos| ("Worse leg", rated(mos, format!("{loss} % lost, jitter {jitter} ms"))));
+    let worse = match last.get(Column::Mos).parse() {
+        Ok(mos) if media.is_empty() => Some(("Worse leg", rated(mos, describe_loss_and_jitter(last)))),
+        _ => None,
+    };
     let codec = Some(last.get(Column::Codec)).filter(|codec| !codec.is_empty()).unwrap_or(UNKNOWN_VALUE_DASH);
     let silent = html! {
         @if let Some(ms) = last.integer(Column::SilentMs) { (ui::duration(ms)) " (" (last.get(Column::SilentSide)) ")" }
@@ -304,6 +305,20 @@ fn audio(media: &[api::MediaSide], last: &Cdr) -> Markup {
     known_facts(
         [("Codec", html! { (codec) }), ("Silent", silent)].into_iter().chain(media.iter().map(side)).chain(worse),
     )
+}
+
+/// A loaded CDR may lack either figure, and a call without jitter has none in its CDR.
+fn describe_loss_and_jitter(cdr: &Cdr) -> String {
+    let loss = cdr.get(Column::LossPercent);
+    let jitter = cdr.get(Column::JitterMs);
+    let mut figures = Vec::new();
+    if !loss.is_empty() {
+        figures.push(format!("{loss} % lost"));
+    }
+    if !jitter.is_empty() {
+        figures.push(format!("jitter {jitter} ms"));
+    }
+    figures.join(", ")
 }
 
 pub(super) async fn pcap(cx: Cx) -> Reply {
