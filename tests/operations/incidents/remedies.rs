@@ -41,7 +41,12 @@ impl Night<'_> {
         });
         self.findings.row("a short file is applied to that account", || {
             let short = tables::account("stolen", "daily_spend_limit = \"0\"");
-            self.apply_with_loss(&short, "account stolen: its calls are no longer priced, it is no longer suspended")
+            let report = self.apply_with_loss(&short, "account stolen: its calls are no longer priced");
+            // A file does not undo an operator's suspension.
+            for node in self.cluster.sip() {
+                assert_eq!(thief.dial(&node, CALLED, WAIT_TIMEOUT), Err(403));
+            }
+            report
         });
     }
 
