@@ -42,7 +42,8 @@ impl Night<'_> {
         self.findings.row("a short file is applied to that account", || {
             let short = tables::account("stolen", "daily_spend_limit = \"0\"");
             let report = self.apply_with_loss(&short, "account stolen: its calls are no longer priced");
-            // A file does not undo an operator's suspension.
+            // A file does not undo an operator's suspension. The missing rates would cause a 403 too.
+            assert_eq!(self.stolen_account()["suspended"], true);
             for node in self.cluster.sip() {
                 assert_eq!(thief.dial(&node, CALLED, WAIT_TIMEOUT), Err(403));
             }
