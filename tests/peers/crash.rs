@@ -18,6 +18,13 @@ fn called<'a>(lines: &'a [String], word: &str) -> HashSet<&'a str> {
     lines.iter().filter_map(|line| line.strip_prefix(word)?.strip_prefix(' ')).collect()
 }
 
+/// Whether a segment of the node's CDR log contains `text`.
+fn is_in_cdr_log(lab: &Lab, text: &str) -> bool {
+    let segments = std::fs::read_dir(lab.path("data/outbox/log")).expect("the node has a CDR log");
+    let mut contents = segments.flatten().filter_map(|segment| std::fs::read(segment.path()).ok());
+    contents.any(|bytes| bytes.windows(text.len()).any(|window| window == text.as_bytes()))
+}
+
 /// The final records, once every call in `answered` has one.
 #[track_caller]
 fn reconciled(node: &Node<'_>, answered: &HashSet<&str>) -> Vec<Cdr> {
@@ -98,6 +105,8 @@ fn a_ringing_call_is_rejected_cancelled_and_recorded_after_the_restart() {
     let invite = request("INVITE", &node.sip(), caller.address(), "ringing");
     caller.send(&node.sip(), invite.as_bytes());
     let offered = parse(callee.receive_start("INVITE", WAIT_TIMEOUT).expect("the callee is called").as_bytes());
+    // An INVITE waits at most 10 ms for its row, which a busy machine may need longer to write.
+    wait_until("the call is in the CDR log", WAIT_TIMEOUT, || is_in_cdr_log(&lab, offered.call_id()));
     node.kill();
     node.restart();
     caller.send(&node.sip(), invite.as_bytes());

@@ -16,7 +16,7 @@ pub(crate) mod sinks;
 mod teardowns;
 mod undecided;
 mod unmirrored;
-mod writer;
+pub(crate) mod writer;
 
 use super::Options;
 use super::backlog::ReplicationBacklog;

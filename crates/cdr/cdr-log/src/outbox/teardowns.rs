@@ -15,19 +15,32 @@ impl Handle {
     /// Stores a call's teardown until its final row is closed. The same write opens `row`, unless
     /// it is of no INVITE and the call has an open row of a later attempt.
     ///
+    /// Unless the disk is slow, an answered row survives a process crash once this returns. So does everything else if
+    /// the call has no standby, because no other node could then end the call and write its CDR.
+    ///
     /// # Errors
     /// As [`Handle::store_cdr`].
-    pub fn put_teardown(&self, call: CallId, teardown: Vec<u8>, row: Option<&CdrRow>) -> Result<(), Error> {
+    pub fn put_teardown(
+        &self,
+        call: CallId,
+        teardown: Vec<u8>,
+        row: Option<&CdrRow>,
+        has_standby: bool,
+    ) -> Result<(), Error> {
         let key = call_key(CALL_TEARDOWN_KEY_PREFIX, call);
         let mut batch = KeyValueBatch::default();
         let mut state = self.outbox.lock_state();
         if state.log.get(&key) != Some(&teardown[..]) {
             batch.put(key, teardown);
         }
-        let Some(row) = row.and_then(|row| state.choose_row_to_open(row)) else { return state.write_batch(batch) };
-        drop(state);
-        self.outbox.put_open_row_with(batch, &row)?;
-        if row.answered.is_some() {
+        if let Some(row) = row.and_then(|row| state.choose_row_to_open(row)) {
+            drop(state);
+            self.outbox.put_open_row_with(batch, &row)?;
+        } else {
+            state.write_batch(batch)?;
+            drop(state);
+        }
+        if !has_standby || row.is_some_and(|row| row.answered.is_some()) {
             self.outbox.writer.wait_briefly_for_write();
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! Writes the log's entries to its active segment on a thread of its own, because even a write to the page cache blocks
 //! while the disk stalls, and calls append from the threads that handle SIP.
 //!
-//! A call waits for the write where a crash would otherwise change its bill, but only while the disk is fast. A stall
-//! therefore costs a thread at most [`MAX_WRITE_WAIT`], once.
+//! A call waits for the write where a crash would otherwise change its bill or lose its CDR, but only while the disk is
+//! fast. A stall therefore costs a thread at most [`MAX_WRITE_WAIT`], once.
 
 use super::OutboxState;
 use crate::folder::{MemoryFolder, SegmentDir};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The longest that a call waits for its entry to be written.
-const MAX_WRITE_WAIT: Duration = Duration::from_millis(10);
+pub(crate) const MAX_WRITE_WAIT: Duration = Duration::from_millis(10);
 /// After a write that took longer, no call waits for the next one. A write to the page cache takes microseconds.
 const SLOW_WRITE_THRESHOLD: Duration = Duration::from_millis(2);
 /// If entries arrive during a write and no call waits for them, more are collected for this long, which saves a busy
@@ -147,6 +147,12 @@ impl SegmentWriter {
                 return;
             }
         }
+    }
+
+    /// Whether calls have stopped waiting for writes.
+    #[cfg(test)]
+    pub(crate) fn is_disk_slow(&self) -> bool {
+        self.state.lock().writer.is_slow
     }
 
     /// Prevents writes until the guard is dropped, so that the active segment can be replaced.

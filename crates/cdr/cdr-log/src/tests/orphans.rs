@@ -224,9 +224,9 @@ fn attempt_that_a_takeover_repeats_keeps_its_row_through_a_crash() {
     let former = CdrRow { egress_call_id: "former@y".into(), ..failed_attempt(1, 2) };
     records.outbox.put_closed_row(&former).expect("kept");
     let repeated = CdrRow { is_final: true, sip_code: 0, egress_call_id: "repeated@y".into(), ..failed_attempt(1, 1) };
-    records.put_teardown(repeated.call, b"dialogs".to_vec(), Some(&repeated)).expect("kept");
+    records.put_teardown(repeated.call, b"dialogs".to_vec(), Some(&repeated), true).expect("kept");
     let undialled = CdrRow { attempt: 0, egress_call_id: "".into(), ..repeated };
-    records.put_teardown(undialled.call, b"dialogs".to_vec(), Some(&undialled)).expect("kept");
+    records.put_teardown(undialled.call, b"dialogs".to_vec(), Some(&undialled), true).expect("kept");
     drop(records);
 
     let records = Handle::open(options(dir.path())).expect("opens again");

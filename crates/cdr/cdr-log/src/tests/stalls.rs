@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::Handle;
+use crate::outbox::writer::MAX_WRITE_WAIT;
 use crate::stall::sync_and_watch;
 use call_record::CdrOperation;
 use std::sync::Arc;
@@ -20,6 +21,28 @@ fn calls_begin_and_end_while_a_write_is_stuck() {
     assert!(began.elapsed() < Duration::from_secs(8), "each call has waited for the disk");
     drop(stuck_write);
     assert_eq!(handle.outbox.export_finished_rows(ExportThrottle::unthrottled()).expect("exports"), 1_000);
+}
+
+#[test]
+fn ringing_call_without_a_standby_waits_for_a_fast_disk() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let handle = Handle::open(options(dir.path())).expect("opens");
+    let writer = &handle.outbox.writer;
+    // On a busy machine, any one write may be slow.
+    let has_fast_write = (1..1_000).any(|call| {
+        handle.store_cdr(&CdrOperation::Close(Box::new(row(call, 1)))).expect("kept");
+        writer.write_pending();
+        !writer.is_disk_slow()
+    });
+    assert!(has_fast_write);
+
+    let _stuck_write = writer.pause_writes();
+    let ringing = CdrRow { is_final: true, sip_code: 0, ..failed_attempt(0, 1) };
+    handle.put_teardown(ringing.call, b"dialogs".to_vec(), Some(&ringing), true).expect("kept");
+    assert!(!writer.is_disk_slow(), "a call with a standby has waited until its timeout");
+    let began = std::time::Instant::now();
+    handle.put_teardown(ringing.call, b"later dialogs".to_vec(), Some(&ringing), false).expect("kept");
+    assert!(began.elapsed() >= MAX_WRITE_WAIT, "its INVITE would leave before its row is written");
 }
 
 #[tokio::test(start_paused = true)]

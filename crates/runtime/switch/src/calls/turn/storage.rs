@@ -54,7 +54,9 @@ impl CallTurn<'_> {
     pub(super) fn store_teardown_record(&self, now: Now, answered: Option<&CdrRow>) -> bool {
         let Some(teardown) = self.call.serialise_teardown(now) else { return false };
         let unanswered = self.calls.contexts.with_context(|cx| self.call.provisional_unanswered_cdr_row(cx, now));
-        check_stored(self.calls.effects.records.put_teardown(self.id, teardown, answered.or(unanswered.as_ref())));
+        let row = answered.or(unanswered.as_ref());
+        let has_standby = self.calls.replication.has_standby(self.id);
+        check_stored(self.calls.effects.records.put_teardown(self.id, teardown, row, has_standby));
         true
     }
 
