@@ -3,11 +3,11 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use tests::Cdr;
 use tests::cdr::millionths;
 use tests::network::{Call, CallState, Peer, Server, Transport, wait_formed};
 use tests::process::{Process, holds_within, report, sleep_until};
 use tests::timing::eventually;
+use tests::{Cdr, Page};
 
 use crate::outcome::{self, CallOutcome, MatrixCell};
 use crate::sites::{AMS, BALANCE_MICROS, EXTERNAL_NUMBER, FRA, LON, PARTNERS, PeerKind, Sites};
@@ -142,6 +142,9 @@ pub(crate) fn run(
     let began = Instant::now();
     trial.cause_failure();
     sleep_until((began + watch).max(Instant::now() + watch / 4));
+    if failure == Failure::BlackHole {
+        trial.end_undecided_calls();
+    }
     trial.wait_for(RECOVERY_TIMEOUT, Trial::has_settled);
     if failure == Failure::SipLost {
         // Calls behind NAT stay at the site for their audio, and cannot be hung up until its SIP returns.
@@ -217,6 +220,20 @@ impl Trial<'_, '_> {
             self.hang_up(began, |role| role == Role::Brief);
             sleep_until(began + length);
             network.heal();
+        }
+    }
+
+    /// Does what the manual asks of an operator who knows that the site is dead. The other sites cannot tell that from
+    /// a partition, so they leave alone the calls of peers that they do not reach.
+    fn end_undecided_calls(&self) {
+        let is_lost = |probe: &Probe| outcome::documented(probe.kind, self.failure) == CallOutcome::Lost;
+        self.wait_for(RECOVERY_TIMEOUT, |trial, probe| is_lost(probe) || trial.has_settled(probe));
+        let commands = Page::read("operate/lose-a-site.md").commands("Undecided calls");
+        let survivor = &self.sites.servers[0];
+        let listing = survivor.run(&commands[0]);
+        for line in listing.lines().filter(|line| line.split_whitespace().any(|cell| cell == "undecided")) {
+            let id = line.split_whitespace().next().expect("a call's line begins with its ID");
+            survivor.run(&commands[1].replace("ID", id));
         }
     }
 
