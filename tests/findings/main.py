@@ -142,6 +142,9 @@ def list_alerts() -> list[Labels]:
 
 def find_alert(finding: Finding) -> str | None:
     name = finding.get("alert") or f"{finding['severity'].capitalize()}Finding"
+    if name == "TooFewCopies":
+        # It follows the loss of a node that had a copy, and is sent only after half an hour, so pending is enough.
+        return name if query(f'ALERTS{{alertname="{name}",node="{finding["subject"]}"}}') else None
     for labels in list_alerts():
         is_about_it = not finding["subject"] or finding["subject"] in labels.values()
         if labels["alertname"] == name and is_about_it and labels.get("check", finding["check"]) == finding["check"]:
