@@ -128,6 +128,30 @@ pub struct CheckpointExtension {
     /// The channel limits that the call counts against, besides those of its trunks and accounts.
     #[prost(message, optional, boxed, tag = "610")]
     pub pools: ::core::option::Option<::prost::alloc::boxed::Box<StoredPools>>,
+    /// The early dialogs of the legs that an answered call is dialling.
+    #[prost(message, repeated, tag = "620")]
+    pub onward_dialogs: ::prost::alloc::vec::Vec<StoredOnwardDialog>,
+}
+/// An early dialog with the target of a transfer, or with a destination of a menu or queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredOnwardDialog {
+    /// The leg in postcard, like the legs of the call.
+    #[prost(bytes = "vec", tag = "1")]
+    pub leg: ::prost::alloc::vec::Vec<u8>,
+    /// The CSeq number of the INVITE that created it.
+    #[prost(uint32, tag = "2")]
+    pub invite_cseq: u32,
+    /// The callee's trunk or SIP user.
+    #[prost(string, tag = "3")]
+    pub callee: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub is_user: bool,
+    /// The number that was called there.
+    #[prost(string, tag = "5")]
+    pub called: ::prost::alloc::string::String,
+    /// The callee is a trunk's gateway, which every node reaches.
+    #[prost(bool, tag = "6")]
+    pub is_gateway: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredPools {

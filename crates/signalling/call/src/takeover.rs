@@ -1,9 +1,9 @@
 //! Call takeover. A call's owner writes a checkpoint (`checkpoint`) after each significant change; if the owner fails,
 //! another node restores the call from it (`restore`).
 //!
-//! An answered call continues at once (`moving`): a re-INVITE (`reinvite`) moves both parties to the new node. For an
-//! unanswered call the callee is dialled again (`restart_setup`), unless it has
-//! answered meanwhile (`crate::setup::adoption`). Other operations in progress are rolled back
+//! An answered call continues at once (`answered_call`): a re-INVITE (`reinvite`) moves both parties to the new node.
+//! The callee of an unanswered call (`restart_setup`) or of a transfer (`onward_dialogs`) is dialled again, unless it
+//! has answered meanwhile (`crate::setup::adoption`). Other operations in progress are rolled back
 //! (`undo`). If only one party follows, the call can go back (`give_back`).
 //! A party that only the previous node can reach keeps signalling through that node (`crate::edge`).
 
@@ -14,6 +14,7 @@ pub(crate) mod extension;
 pub(crate) mod format;
 pub(crate) mod give_back;
 pub(crate) mod linked_silence;
+mod onward_dialogs;
 pub(crate) mod reached_party;
 pub(crate) mod reinvite;
 pub(crate) mod restart_setup;

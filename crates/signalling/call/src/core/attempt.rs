@@ -91,6 +91,19 @@ impl RouteProgress {
         self.attempts.drain(..count).collect()
     }
 
+    /// Moves the attempt at `index` to the front, followed by its alternatives and the rest of its ring-all group.
+    pub(crate) fn move_attempt_to_front(&mut self, index: usize) {
+        let Some(first) = self.attempts.remove(index) else { return };
+        self.attempts.make_contiguous().sort_by_key(|other| {
+            // The attempts of one member must stay together.
+            let is_alternative =
+                other.member == first.member && (first.member.is_some() || other.called == first.called);
+            let rings_with_it = first.parallel_group().is_some() && other.parallel_group() == first.parallel_group();
+            (!is_alternative, !rings_with_it)
+        });
+        self.attempts.push_front(first);
+    }
+
     /// The route of a group member with these attempts.
     pub(crate) fn for_group_member(&self, attempts: &[Attempt]) -> Self {
         let own = Self::new(attempts.iter().cloned(), self.since);

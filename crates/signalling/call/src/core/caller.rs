@@ -20,10 +20,12 @@ use trunk::translate::DiallingError;
 pub(crate) struct PreTakeoverEarlyDialog {
     /// The callee's trunk or SIP user.
     pub(crate) callee: Arc<str>,
+    /// The number that an answered call was dialling there. A queue may choose another agent on the same trunk.
+    pub(crate) called: Option<Arc<str>>,
     pub(crate) leg: Leg,
     pub(crate) invite_seq: u32,
-    /// Our tag in the caller's dialog, in which the previous node may have passed the answer on.
-    pub(crate) caller_tag: Box<str>,
+    /// Our tag in the dialog of an unanswered caller, in which the previous node may have passed the answer on.
+    pub(crate) caller_tag: Option<Box<str>>,
     /// The callee is a gateway, or has responded to this node.
     pub(crate) is_reachable: bool,
 }

@@ -88,7 +88,7 @@ pub(crate) struct UnsettledDialogs {
     pub(crate) former_callees: Vec<PreTakeoverEarlyDialog>,
     /// Its current INVITE, if that has no known dialog and the node may have received an answer since.
     pub(crate) former_invite: Option<PreTakeoverInvite>,
-    /// The early dialogs that may still become the call's leg B, including those that are being tried.
+    /// The early dialogs that may still become a leg of the call, including those that are being tried.
     pub(crate) adoptable: Vec<Dialog>,
     /// The INVITEs of another node that this one has cancelled.
     pub(crate) recalled: Vec<RecalledInvite>,
@@ -110,7 +110,14 @@ impl TakeoverHistory {
         self.unsettled.as_ref()?.recalled.iter().copied().find(|invite| invite.client == client)
     }
 
-    /// Whether `response` belongs to a dialog that may still become the call's leg B.
+    /// Keeps an early dialog of the previous node, until it is known whether its callee has answered.
+    pub(crate) fn add_former_callee(&mut self, early: PreTakeoverEarlyDialog) {
+        let unsettled = self.unsettled.get_or_insert_default();
+        unsettled.adoptable.push(early.leg.dialog.clone());
+        unsettled.former_callees.push(early);
+    }
+
+    /// Whether `response` belongs to a dialog that may still become a leg of the call.
     pub(crate) fn is_adoptable_dialog(&self, response: &Message) -> bool {
         self.unsettled.iter().flat_map(|unsettled| &unsettled.adoptable).any(|dialog| dialog.matches(response))
     }

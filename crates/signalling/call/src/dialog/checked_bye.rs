@@ -64,6 +64,11 @@ pub(crate) fn end_leg(core: &mut CommonState, context: &NodeContextWithTime<'_>,
 pub(crate) fn end_former_callee(core: &mut CommonState, context: &NodeContextWithTime<'_>, mut leg: Leg) {
     core.takeover.remove_adoptable_dialog(&leg.dialog);
     let credentials = core.credentials_for(&leg);
+    if core.takeover.is_given_up {
+        let request = (Method::Bye, RequestPurpose::FireAndForget);
+        core.send_request_on_detached_leg(context, (MediaSide::B, leg), request, credentials);
+        return;
+    }
     let request = (Method::Update, RequestPurpose::FireAndForget);
     let client = core.send_request_on_detached_leg(context, (MediaSide::B, leg.clone()), request, credentials);
     // The UPDATE has taken one CSeq number, and takes another if it is challenged.

@@ -5,7 +5,7 @@
 //! the checkpoint has no dialog, the response to the CANCEL supplies its tag.
 
 use crate::context::NodeContextWithTime;
-use crate::core::attempt::CallAttempt;
+use crate::core::attempt::{CallAttempt, RouteProgress};
 use crate::core::caller::{PreTakeoverEarlyDialog, PreTakeoverInvite};
 use crate::core::event::StateMachineEvent;
 use crate::core::leg::Leg;
@@ -13,10 +13,11 @@ use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::core::{CommonState, trunk_rules};
 use crate::dialog::abandoned_invite;
 use crate::dialog::checked_bye::{end_former_callee, withdraw_bye};
-use crate::effect::MediaSide;
+use crate::identity::source::TrunkOrUser;
 use crate::setup::fork::{self, AnsweredAttempt};
 use crate::setup::offer;
 use primitives::clock::Instant;
+use routing::Attempt;
 use sip::dialog::Dialog;
 use sip::{Message, Method, Name, OutgoingMessageSummary, status};
 use std::time::Duration;
@@ -57,12 +58,41 @@ pub(crate) enum CalleeAdoptionResult {
     No(Box<CallAttempt>),
 }
 
+impl PreTakeoverEarlyDialog {
+    /// Whether `attempt` would call the party of this dialog again.
+    fn is_repeated_by(&self, attempt: &Attempt) -> bool {
+        // A portability lookup adds parameters to the number.
+        let is_same_number = |called: &str| called.split(';').next() == attempt.called.split(';').next();
+        self.callee == *TrunkOrUser::from_attempt_target(&attempt.target).name()
+            && self.called.as_deref().is_none_or(is_same_number)
+    }
+}
+
+/// Lets the newly planned `route` of a transfer begin with the callees that the previous node was calling, because one
+/// that has answered hears nothing until its turn. Ends the dialogs of those that the route lacks.
+pub(crate) fn begin_route_with_former_callees(
+    core: &mut CommonState,
+    context: &NodeContextWithTime<'_>,
+    route: &mut RouteProgress,
+) {
+    let Some(unsettled) = &mut core.takeover.unsettled else { return };
+    for dialog in std::mem::take(&mut unsettled.former_callees) {
+        match route.attempts.iter().position(|attempt| dialog.is_repeated_by(attempt)) {
+            Some(index) => {
+                route.move_attempt_to_front(index);
+                core.takeover.unsettled.get_or_insert_default().former_callees.push(dialog);
+            }
+            None => end_former_callee(core, context, dialog.leg),
+        }
+    }
+}
+
 impl TakeoverCalleeAdoption {
     /// Whether the previous node had early dialogs or an INVITE that have not been tried.
     pub(crate) fn has_untried_former_callee(core: &CommonState, attempt: &CallAttempt) -> bool {
         let Some(unsettled) = &core.takeover.unsettled else { return false };
         let callee = attempt.callee();
-        unsettled.former_callees.iter().any(|it| it.callee == *callee.name())
+        unsettled.former_callees.iter().any(|it| it.is_repeated_by(&attempt.plan))
             || unsettled.former_invite.as_ref().is_some_and(|it| it.callee == *callee.name())
     }
 
@@ -74,7 +104,7 @@ impl TakeoverCalleeAdoption {
         let mut dialogs = Vec::new();
         let mut untagged = None;
         if let Some(unsettled) = &mut core.takeover.unsettled {
-            let own = unsettled.former_callees.extract_if(.., |it| it.callee == *attempt.callee().name());
+            let own = unsettled.former_callees.extract_if(.., |it| it.is_repeated_by(&attempt.plan));
             dialogs.extend(own.map(|dialog| AdoptionCandidate { dialog, client: None }));
             untagged = unsettled.former_invite.take_if(|it| it.callee == *attempt.callee().name());
         }
@@ -85,6 +115,11 @@ impl TakeoverCalleeAdoption {
             adoption.restart_wait(context, CALLEE_ADOPTION_RESPONSE_TIMEOUT);
         }
         adoption.advance_adoption(core, context)
+    }
+
+    /// The dialogs of which it is not yet known whether they were answered.
+    pub(crate) fn undecided_dialogs(&self) -> impl Iterator<Item = &PreTakeoverEarlyDialog> {
+        self.dialogs.iter().map(|candidate| &candidate.dialog)
     }
 
     /// Restarts the wait for the callee, which lasts `for_unreached` if it may be unreachable.
@@ -206,9 +241,10 @@ fn dialog_of_cancel_response(
     leg.dialog.take_over(core.takeover_cseq_gap());
     Some(PreTakeoverEarlyDialog {
         callee: invite.callee,
+        called: None,
         leg,
         invite_seq: invite.request.cseq()?.number,
-        caller_tag: (*core.caller.as_ref()?.tag).into(),
+        caller_tag: Some((*core.caller.as_ref()?.tag).into()),
         is_reachable: true,
     })
 }
@@ -249,7 +285,8 @@ fn send_ack_and_reinvite(
         leg.dialog.request(Method::Invite, core.build_via(context, &flow, number), Some(&contact), forwards);
     CommonState::add_product_header(context, &mut invite, Name::UserAgent);
     let invite = trunk_rules::apply_to_sent_request(core, invite.finish_with("application/sdp", offer));
-    let mut client = ClientTransaction::new(context, number, Method::Invite, MediaSide::B, flow, invite.clone());
+    let mut client =
+        ClientTransaction::new(context, number, Method::Invite, attempt.new_leg_side(), flow, invite.clone());
     client.purpose = RequestPurpose::Setup;
     client.attempt = attempt.number;
     client.summary = client.summary.within();
@@ -272,11 +309,18 @@ fn accept_as_answer(
     core.transactions.clients.retain(|it| {
         it.purpose != RequestPurpose::Abandoned || it.summary.is_within || !is_outstanding_on(it, leg.dialog.call_id())
     });
+    // If its SDP turns out to be unusable, the dialog gets a BYE like any other.
+    core.takeover.remove_adoptable_dialog(&leg.dialog);
+    // The attempt's channel identifies the party from now on.
+    leg.joined_party = None;
     attempt.call_id = leg.dialog.call_id().into();
     attempt.tag = leg.dialog.local_tag().into();
-    let caller = core.caller.as_mut()?;
-    // After early media, the caller ignores the SDP of a 2xx in that dialog. So its ACK must not count as a move.
-    core.takeover.has_same_address |= *std::mem::replace(&mut caller.tag, (*caller_tag).into()) != *caller_tag;
+    if let Some(caller_tag) = caller_tag {
+        let caller = core.caller.as_mut()?;
+        // After early media, the caller ignores the SDP of a 2xx in that dialog. So its ACK must not count as a move.
+        core.takeover.has_same_address |= *caller.tag != *caller_tag;
+        caller.tag = (*caller_tag).into();
+    }
     // Unlike the first 2xx, that of a re-INVITE leaves the route set as it is (RFC 3261 §12.2.1.2).
     leg.dialog.confirm_as_uas();
     fork::add_path(core, context, &attempt, leg)?;
@@ -285,7 +329,7 @@ fn accept_as_answer(
     Some(AnsweredAttempt { attempt: Box::new(attempt), path, sdp: message.sdp(), message: Some(message) })
 }
 
-/// Ends the early dialogs that no attempt has taken up, once the call is answered or has failed.
+/// Ends the early dialogs that no attempt has taken up, once the dialling or the call has ended.
 pub(crate) fn end_remaining(core: &mut CommonState, context: &NodeContextWithTime<'_>) {
     let Some(unsettled) = &mut core.takeover.unsettled else { return };
     for dialog in std::mem::take(&mut unsettled.former_callees) {

@@ -11,6 +11,7 @@ pub(crate) use stage::FailedAttempt;
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::attempt::{CallAttempt, RouteProgress};
+use crate::core::caller::PreTakeoverEarlyDialog;
 use crate::core::encryption::MediaMismatch;
 use crate::core::event::StateMachineEvent;
 use crate::media::has_fingerprint;
@@ -129,6 +130,14 @@ impl Dialler {
     /// The current attempt of each destination.
     pub(crate) fn current_attempts(&self) -> impl Iterator<Item = &CallAttempt> {
         self.destinations.iter().map(|destination| destination.stage.attempt())
+    }
+
+    /// The previous node's early dialogs whose callees are being asked whether they have answered.
+    pub(crate) fn dialogs_being_adopted(&self) -> impl Iterator<Item = &PreTakeoverEarlyDialog> {
+        let adoptions = self.destinations.iter().filter_map(|destination| {
+            if let DialStage::Adopting(adoption) = &destination.stage { Some(adoption) } else { None }
+        });
+        adoptions.flat_map(|adoption| adoption.undecided_dialogs())
     }
 
     /// The outstanding INVITE, unless a ring-all group is being called.

@@ -14,7 +14,7 @@ use crate::records::audio::AudioReportParties;
 use crate::records::charging::{self, CdrCalleeFields, EndCause};
 use crate::rejection::{self, SetupResult};
 use crate::setup::dialling::FailedAttempt;
-use crate::setup::final_response;
+use crate::setup::{adoption, final_response};
 use crate::state::State;
 use crate::transfer::{progress, transferor};
 use primitives::clock::Instant;
@@ -123,6 +123,7 @@ impl ClearingState {
         progress::report_status(core, context, status::REQUEST_TERMINATED);
         core.change.transfer = None;
         transferor::end_now(core, context);
+        adoption::end_remaining(core, context);
         let mut bye_waits = None;
         let is_taken_over = core.takeover.count > 0;
         let has_ended_elsewhere = is_taken_over && &*ending.reason == CDR_REASON_ENDED_ELSEWHERE;
@@ -354,7 +355,7 @@ fn end_unanswered_call(
     ending: &EndCause,
     notified: u16,
 ) {
-    crate::setup::adoption::end_remaining(core, context);
+    adoption::end_remaining(core, context);
     let callee = attempt
         .map(CdrCalleeFields::from_attempt)
         .unwrap_or_default()

@@ -16,7 +16,7 @@ use crate::record::EndedBy;
 use crate::records::answered::ConnectedCall;
 use crate::records::charging::EndCause;
 use crate::setup::dialling::{DialProgress, Dialler};
-use crate::setup::fork;
+use crate::setup::{adoption, fork};
 use crate::state::State;
 use crate::state::join::{JoiningParty, join_party};
 use crate::steps::{self, IvrDialTarget, IvrStep, IvrStepOutcome, action};
@@ -67,7 +67,7 @@ impl PendingTransferTarget {
                 .ok_or_else(|| refused::end_cause(status::FORBIDDEN, "no route"))?;
             blind::plan_route(core, context, by, caller, referred_by).map_err(refused::end_cause_for_routing_refusal)
         };
-        let route = match steps::current_step(core, context, by) {
+        let mut route = match steps::current_step(core, context, by) {
             Some(IvrStep::Join(refer)) => {
                 let asked =
                     refer::parse_refer(core, context, by, &refer).map_err(refused::end_cause_for_invalid_refer)?;
@@ -91,6 +91,7 @@ impl PendingTransferTarget {
             }
             _ => crate::bridge::route_to_bridge(core, context, call, by).ok_or_else(no_target)?,
         };
+        adoption::begin_route_with_former_callees(core, context, &mut route);
         core.setup.route = Some(Box::new(route));
         let is_repeated =
             core.change.transfer.as_ref().is_some_and(|transfer| transfer.codecs != TransferCodecStage::Known);
@@ -144,10 +145,14 @@ impl TransferringState {
         }
     }
 
+    /// The dialler of the new leg; `None` in an attended transfer.
+    pub(crate) fn dialler(&self) -> Option<&Dialler> {
+        if let PendingTransferTarget::Dialled(dialler) = &self.target { Some(dialler) } else { None }
+    }
+
     /// The attempts that are being dialled.
     pub(crate) fn dialled_attempts(&self) -> impl Iterator<Item = &CallAttempt> {
-        let dialling = if let PendingTransferTarget::Dialled(dialling) = &self.target { Some(dialling) } else { None };
-        dialling.into_iter().flat_map(|dialling| dialling.current_attempts())
+        self.dialler().into_iter().flat_map(Dialler::current_attempts)
     }
 
     pub(super) fn poll_timeout(&self, core: &CommonState) -> Option<Instant> {
@@ -446,6 +451,7 @@ fn fail_transfer(
     code: u16,
 ) -> State {
     core.setup.route = None;
+    adoption::end_remaining(core, context);
     core.free_spare_ports();
     progress::report_status(core, context, code);
     let is_requested = action::on_failed_transfer(core, context, code)
@@ -497,6 +503,7 @@ fn connect_new_party(
         None => core.respond_with_status(context, invite, status::NOT_ACCEPTABLE_HERE),
     })?;
     let call = join_party(core, context, party, Some((call, leg)));
+    adoption::end_remaining(core, context);
     let keeps_audio =
         |core: &CommonState| sent_sdp.clone().is_some_and(|sdp| core.media.keeps_audio_without_reinvite(stays, sdp));
     let may_be_rejected = keeps_audio(core);

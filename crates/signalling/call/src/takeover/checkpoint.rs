@@ -17,7 +17,7 @@ use crate::records::meter::CreditMeter;
 use crate::setup::fork;
 use crate::siprec::StoredSiprec;
 use crate::state::State;
-use crate::stored::{StoredExchange, StoredOnward, StoredTransfer, WaitingCall};
+use crate::stored::{StoredExchange, StoredOnward, StoredOnwardDialog, StoredTransfer, WaitingCall};
 use crate::takeover::answered_call::TakeoverProgress;
 use crate::takeover::extension::{Extension, LegCharges, ReservedCredit, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{
@@ -148,8 +148,7 @@ pub(crate) fn build_checkpoint(
     let services = media.unwrap_or(&core.media).services.as_ref().map(|it| Box::new(it.to_stored(now.mono)));
     let callees = state.answered_call().into_iter().flat_map(ConnectedCall::called_leg_rows);
     let setup = if let PhaseSnapshot::Setup(setup) = &progress { Some(setup) } else { None };
-    let (attempt_payers, attempt_members) =
-        setup.map(|setup| setup.list_payers_and_group_members()).unwrap_or_default();
+    let (payers, members) = setup.map(|setup| setup.list_payers_and_group_members()).unwrap_or_default();
     let forwarding_users = setup.map(|setup| setup.forwarding_users()).unwrap_or_default();
     let waited_ms = setup.and_then(|_| waiting_since(core, state)).map(|since| millis(now.mono.since(since)));
     let (callee, other) =
@@ -176,10 +175,10 @@ pub(crate) fn build_checkpoint(
             isup_acm: core.isup.acm.into(),
             services,
             dropped_codecs: u16::from_le_bytes(core.media.legs.each_ref().map(|leg| leg.dropped_codecs)).into(),
-            attempt_payers,
+            attempt_payers: payers,
             leg_payers: core.resources.leg_payers().iter().map(StoredLegPayers::from_leg_payers).collect(),
             pools: core.resources.pools.to_stored(),
-            attempt_members,
+            attempt_members: members,
             forwarding_users,
             missed: core.setup.route.as_ref().and_then(|route| Some(diversion_reason(route.missed?).to_owned())),
             is_group_ringing: matches!(state, State::Calling(state) if !state.dialler.group.is_empty()),
@@ -207,6 +206,7 @@ pub(crate) fn build_checkpoint(
             passed_to_a,
             passed_to_b,
             exchanges: StoredExchange::of_call(core),
+            onward_dialogs: StoredOnwardDialog::list_for_call(core, state, now),
             ..Extension::default()
         },
     }))

@@ -207,7 +207,6 @@ fn keep_early_dialogs(
 ) -> Vec<Leg> {
     let invites =
         Vec::from_iter(invites.iter().filter(|out| !out.given_up).flat_map(|out| Message::parse(out.bytes.clone())));
-    let mut kept = Vec::new();
     let mut abandoned = Vec::new();
     for (part, caller_tag) in setup.early_dialogs.iter().rev().zip(setup.early_tags.iter().rev().cloned()) {
         let mut leg = restore_leg(part.clone(), Duration::ZERO, context.now.mono);
@@ -219,14 +218,18 @@ fn keep_early_dialogs(
             Some((target, cseq)) => {
                 let callee = TrunkOrUser::from_attempt_target(target).name().clone();
                 let is_reachable = current_flow.is_some() || matches!(target, AttemptTarget::Trunk(_));
-                kept.push(PreTakeoverEarlyDialog { callee, leg, invite_seq: cseq.number, caller_tag, is_reachable });
+                core.takeover.add_former_callee(PreTakeoverEarlyDialog {
+                    callee,
+                    called: None,
+                    leg,
+                    invite_seq: cseq.number,
+                    caller_tag: Some(caller_tag),
+                    is_reachable,
+                });
             }
             None => abandoned.push(leg),
         }
     }
-    let unsettled = core.takeover.unsettled.get_or_insert_default();
-    unsettled.adoptable = kept.iter().map(|early| early.leg.dialog.clone()).collect();
-    unsettled.former_callees = kept;
     abandoned
 }
 

@@ -133,6 +133,7 @@ pub(crate) fn restore_call(
             });
             restore_guests(&mut core, context, snapshot.extension.guests, &mut interrupted);
             interrupted.exchanges = snapshot.extension.exchanges;
+            interrupted.onward_dialogs = snapshot.extension.onward_dialogs;
             let passed = [snapshot.extension.passed_to_a, snapshot.extension.passed_to_b];
             restore_negotiation(&mut core, &interrupted.exchanges, passed);
             core.media.security = snapshot.security;

@@ -14,7 +14,7 @@ use crate::dialog::{abandoned_invite, ack, replaces};
 use crate::effect::SIDES;
 use crate::identity::source::TrunkOrUser;
 use crate::setup::final_response;
-use crate::stored::{StoredExchange, WaitingCall};
+use crate::stored::{StoredExchange, StoredOnwardDialog, WaitingCall};
 use crate::takeover::extension::Extension;
 use crate::takeover::format::{InviteSnapshot, SetupSnapshot, TransferSnapshot};
 use crate::takeover::reached_party::ReachedParty;
@@ -39,6 +39,8 @@ pub(crate) struct InterruptedOperations {
     pub(crate) invites: Vec<InviteSnapshot>,
     /// The transfer that was in progress, if any.
     pub(crate) transfer: Option<TransferSnapshot>,
+    /// The early dialogs of that transfer's INVITEs.
+    pub(crate) onward_dialogs: Vec<StoredOnwardDialog>,
     /// The state of call setup, if the call was not answered yet.
     pub(crate) setup: Option<Box<(SetupSnapshot, Vec<SignedIdentityHeader>, Extension)>>,
     /// Our 2xx to each side, if it waits for its ACK.
@@ -67,6 +69,14 @@ impl InterruptedOperations {
             for out in self.invites.iter().filter(|out| !out.given_up) {
                 if let Ok(invite) = Message::parse(out.bytes.clone()) {
                     refused::record_interrupted(core, context, out.side, out.attempt, &invite);
+                }
+            }
+        }
+        // On the same node, the retransmitted INVITE shows whether its callee has answered.
+        if place == RestoreLocation::Elsewhere {
+            for stored in &self.onward_dialogs {
+                if let Some(dialog) = stored.restore_on_this_node(core, context) {
+                    core.takeover.add_former_callee(dialog);
                 }
             }
         }

@@ -387,12 +387,43 @@ fn submenu_keeps_its_position_and_digits_through_takeovers() {
     world.run_for(SECOND * 3);
     let invite = world.agents[ONE].seen.invite.as_ref().expect("called");
     assert!(invite.get(Name::From).is_some_and(|from| from.contains("Agent") && from.contains("442071230001")));
-    assert_eq!(invites(&world, ONE), 2, "{}", world.trace());
+    // Between the two calls, a re-INVITE asks whether the first was answered.
+    assert_eq!(invites(&world, ONE), 3, "{}", world.trace());
     talks_to(&mut world, ONE);
     assert_eq!(
         rows(&world),
         [("menu:main", 200, "transferred"), ("one", 487, "repeated after takeover"), ("one", 200, "bye")]
     );
+}
+
+#[test]
+fn a_group_member_that_has_answered_the_failed_node_is_kept() {
+    let mut world = in_menu([rings(), rings(), answers(1_500), rings()]);
+    press(&mut world, "3");
+    let first_invite = world.agents[ALPHA].seen.invite.clone().expect("called");
+    world.node.is_dead = true;
+    world.run_for(SECOND);
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 4);
+    let last_invite = world.agents[ALPHA].seen.invite.as_ref().expect("called");
+    assert_eq!(last_invite.call_id(), first_invite.call_id(), "{}", world.trace());
+    talks_to(&mut world, ALPHA);
+}
+
+#[test]
+fn a_second_carrier_that_has_answered_the_failed_node_is_kept() {
+    let mut world = in_menu([rings(), rings(), AgentScript::refuses(503), answers(1_500)]);
+    press(&mut world, "12");
+    let first_invite = world.agents[BETA].seen.invite.clone().expect("called");
+    world.agents[ALPHA].script = rings();
+    world.node.is_dead = true;
+    world.run_for(SECOND);
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 4);
+    let last_invite = world.agents[BETA].seen.invite.as_ref().expect("called");
+    assert_eq!(last_invite.call_id(), first_invite.call_id(), "{}", world.trace());
+    assert_eq!(invites(&world, ALPHA), 1, "{}", world.trace());
+    talks_to(&mut world, BETA);
 }
 
 #[test]

@@ -153,7 +153,8 @@ fn ringing_agents_are_rung_again_after_a_takeover_and_released_when_the_caller_l
     assert_eq!(invites(&world), [1, 1]);
     world.fail_over(SECOND);
     world.run_for(SECOND * 2);
-    assert_eq!(invites(&world), [2, 2], "{}", world.trace());
+    // Between the two calls, a re-INVITE asks whether the first was answered.
+    assert_eq!(invites(&world), [3, 3], "{}", world.trace());
     for agent in [ANN, BOB] {
         world.agents[agent].script = AgentScript::default();
     }

@@ -517,3 +517,65 @@ fn a_restored_call_dials_its_transfer_again_and_reports_the_result() {
     assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking());
     end(world, BOB);
 }
+
+/// `transferor` transfers the other party to Carol, who rings, and answers after the call's node has failed.
+fn target_answers_the_failed_node(transferor: usize) -> World {
+    let answer = ScriptedFinalResponse { after: SECOND, code: 200, fork: 0 };
+    let mut world = talking(with_carol(AgentScript { answers: vec![answer], ..AgentScript::default() }));
+    refer(&mut world, transferor, TO_CAROL);
+    world.run_for(SECOND / 2);
+    world.node.is_dead = true;
+    world.run_for(SECOND);
+    world
+}
+
+#[test]
+fn a_target_that_has_answered_the_failed_node_is_kept() {
+    for (transferor, remaining) in [(BOB, ALICE), (ALICE, BOB)] {
+        let mut world = target_answers_the_failed_node(transferor);
+        let first_invite = world.agents[CAROL].seen.invite.clone().expect("she is called");
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 5);
+        let last_invite = world.agents[CAROL].seen.invite.as_ref().expect("she is called");
+        assert_eq!(last_invite.call_id(), first_invite.call_id(), "she is called only once\n{}", world.trace());
+        assert!(world.agents[CAROL].seen.acks > 0, "{}", world.trace());
+        assert!(world.agents[CAROL].is_talking() && world.agents[remaining].is_talking(), "{}", world.trace());
+        assert_eq!(world.agents[transferor].seen.notified.last(), Some(&(200, true)), "{}", world.trace());
+
+        world.act(remaining, testkit::Agent::hang_up);
+        world.run_for(SECOND * 120);
+        world.assert_settled();
+        assert!(world.agents[CAROL].seen.ended, "{}", world.trace());
+        let mut rows_of_target = world.node.rows.iter().filter(|row| &*row.egress_call_id == first_invite.call_id());
+        assert!(rows_of_target.any(|row| row.answered.is_some() && row.duration_ms > 0), "{:#?}", world.node.rows);
+    }
+}
+
+#[test]
+fn a_target_that_has_answered_the_failed_node_gets_a_bye_if_the_call_is_over() {
+    let mut world = target_answers_the_failed_node(BOB);
+    world.agents[ALICE].script.forgets = true;
+    world.act(ALICE, testkit::Agent::hang_up);
+    world.fail_over(SECOND);
+    // Carol would hang up herself after 32 s without an ACK.
+    world.run_for(SECOND * 10);
+    assert!(world.agents[CAROL].seen.ended, "{}", world.trace());
+    world.run_for(SECOND * 120);
+    world.assert_settled();
+}
+
+#[test]
+fn a_target_that_has_answered_the_failed_node_is_kept_through_a_second_failure() {
+    // Before the parties have moved, while the target is asked, and after that.
+    for second_failure_ms in (0..100).step_by(5) {
+        let mut world = target_answers_the_failed_node(BOB);
+        let first_invite = world.agents[CAROL].seen.invite.clone().expect("she is called");
+        world.fail_over(SECOND);
+        world.run_for(Duration::from_millis(second_failure_ms));
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 10);
+        let last_invite = world.agents[CAROL].seen.invite.as_ref().expect("she is called");
+        assert_eq!(last_invite.call_id(), first_invite.call_id(), "{second_failure_ms} ms\n{}", world.trace());
+        assert!(world.agents[CAROL].is_talking() && world.agents[ALICE].is_talking(), "{}", world.trace());
+    }
+}
