@@ -44,7 +44,9 @@ fn usage(member: &Member) -> [f64; 2] {
     let status = std::fs::read_to_string(format!("/proc/{}/status", member.process_id())).expect("it runs");
     let kilobytes = status.split_whitespace().skip_while(|word| *word != "RssAnon:").nth(1);
     let kilobytes: f64 = kilobytes.and_then(|word| word.parse().ok()).expect("Linux reports it");
-    let buffered = unflushed_bytes(member) + member.metric("tandem_ladders_kept_bytes", "");
+    // The databases' cache fills by some 15 bytes per call, so even the smallest takes hours.
+    let cached = member.metric("tandem_store_cache_bytes", "");
+    let buffered = cached + unflushed_bytes(member) + member.metric("tandem_ladders_kept_bytes", "");
     [(kilobytes * 1024.0 - buffered) / 1e6, member.metric("process_open_fds", "")]
 }
 
@@ -82,7 +84,7 @@ fn memory_and_descriptors_level_off() {
     let receiver = Receiver::start(&lab);
     receiver.discard();
     let mut topology = local_cluster::bundled::three_sites().expect("valid");
-    // With the smallest budgets, the caches are full long before half time.
+    // With the smallest budgets, the write buffers and SIP traces are full long before half time.
     for node in &mut topology.nodes {
         *node = node.clone().with("node", "store_megabytes", 16.into()).expect("a number");
     }

@@ -12,6 +12,8 @@ use std::sync::{LazyLock, OnceLock};
 pub const DEFAULT_BUDGET_MEGABYTES: usize = 160;
 /// The cache has what the stores' shares leave.
 const CACHE_PERCENT: usize = 30;
+/// The buffer of each file that RocksDB writes. It is outside the budget, and by default grows to 1 MB with the file.
+const FILE_BUFFER_BYTES: u64 = 64 << 10;
 /// The newest table format that RocksDB 7 reads. Version 9 would write format 6.
 const SST_FORMAT_VERSION: i32 = 5;
 
@@ -26,6 +28,12 @@ pub fn set_budget(megabytes: usize) {
 
 fn share(percent: usize) -> usize {
     (*BUDGET_MEGABYTES.get_or_init(|| DEFAULT_BUDGET_MEGABYTES) << 20) * percent / 100
+}
+
+/// The bytes in the shared cache.
+#[must_use]
+pub fn cached_bytes() -> usize {
+    BLOCK_CACHE.get_usage()
 }
 
 /// Table options that use the shared cache.
@@ -79,6 +87,7 @@ impl RocksDbStoreKind {
         options.set_write_buffer_size(bytes / 2);
         // Even a nearly empty column family counts with a whole block.
         options.set_arena_block_size((bytes / 64).min(1 << 20));
+        options.set_writable_file_max_buffer_size(FILE_BUFFER_BYTES);
         // A RocksDB built with assertions, such as Debian's, aborts when it writes its info log after the disk was
         // full. Failures are returned as errors anyway.
         options.set_log_level(rocksdb::LogLevel::Header);
@@ -104,6 +113,6 @@ mod tests {
             assert!(bytes("rocksdb.cur-size-all-mem-tables") < RocksDbStoreKind::Events.write_bytes() * 11 / 10);
         }
         assert_eq!(db.iterator(rocksdb::IteratorMode::Start).count(), 2_000);
-        assert!((1..=share(CACHE_PERCENT)).contains(&BLOCK_CACHE.get_usage()));
+        assert!((1..=share(CACHE_PERCENT)).contains(&cached_bytes()));
     }
 }

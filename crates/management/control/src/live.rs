@@ -310,6 +310,7 @@ impl ControlPlane for Control {
         all.extend(self.local.machine.samples());
         all.extend(self.finding_samples.lock().iter().cloned());
         all.extend(self.storage_samples());
+        all.push(MetricSample::new("tandem_store_cache_bytes", &[], kv_store::budget::cached_bytes() as f64));
         all.extend(self.copy_samples());
         let is_overdue = self.local.policy.is_backup_overdue();
         all.extend(is_overdue.map(|it| MetricSample::new("tandem_backup_overdue", &[], f64::from(it))));

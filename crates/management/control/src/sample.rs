@@ -194,6 +194,7 @@ pub const SAMPLED_METRICS: &[(&str, &str, &str, &str)] = &[
     ("tandem_stalled_seconds_total", "counter", "", "Total time in process stalls of 0.1 s or more"),
     ("tandem_stalls_total", "counter", "", "Process stalls of 0.1 s or more"),
     ("tandem_disk_free_bytes", "gauge", "path", "Free space available to the node on the path's disk"),
+    ("tandem_store_cache_bytes", "gauge", "", "Memory used by the cache of the node's databases"),
     ("tandem_disk_size_bytes", "gauge", "path", "Size of the path's disk"),
     (
         "tandem_certificate_expiry_timestamp_seconds",
