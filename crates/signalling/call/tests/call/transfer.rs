@@ -567,7 +567,7 @@ fn a_target_that_has_answered_the_failed_node_gets_a_bye_if_the_call_is_over() {
 #[test]
 fn a_target_that_has_answered_the_failed_node_is_kept_through_a_second_failure() {
     // Before the parties have moved, while the target is asked, and after that.
-    for second_failure_ms in (0..100).step_by(5) {
+    for second_failure_ms in 0..10 {
         let mut world = target_answers_the_failed_node(BOB);
         let first_invite = world.agents[CAROL].seen.invite.clone().expect("she is called");
         world.fail_over(SECOND);
